@@ -100,6 +100,7 @@ type Client struct {
 	http *http.Client
 	// notice, if set, gets the remarks of the servers on writes.
 	notice func(string)
+	strict bool
 }
 
 // New checks the configuration; nothing is contacted yet.
@@ -159,6 +160,13 @@ func (c *Client) WithNamespace(namespace string) *Client {
 func (c *Client) WithNotices(notice func(text string)) *Client {
 	other := *c
 	other.notice = notice
+	return &other
+}
+
+// Strict returns a client whose lists fail if their namespace does not exist, also those that are empty then for Nomad's clients.
+func (c *Client) Strict() *Client {
+	other := *c
+	other.strict = true
 	return &other
 }
 
@@ -235,6 +243,7 @@ func (c *Client) values(q *Query) url.Values {
 	if at := cmp.Or(q.At, c.cfg.At); !at.IsZero() {
 		v.Set("at", at.Format(time.RFC3339Nano))
 	}
+	set("strict", boolText(c.strict))
 	set("prefix", q.Prefix)
 	set("filter", q.Filter)
 	set("next_token", q.NextToken)

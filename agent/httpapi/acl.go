@@ -16,7 +16,7 @@ func (s *Server) aclRoutes() []Route {
 		put("/v1/acl/bootstrap", "Make the first management token; `enable=true` also turns access control on.", bootstrapACL),
 		get("/v1/acl/token/self", "Read the caller's token.", ownToken),
 		get("/v1/acl/permissions", "List what the caller may do, also with the `variable` at a path or the host `volume` of a name. "+
-			"With `job_namespace`, `job`, `group` and `task`, list only what that task may do with the variable.", ownPermissions),
+			"With `job_namespace`, `job`, `group` and `task`, list only what that task may do with the variable.", ownPermissions).unpaged(),
 		get("/v1/acl/policy/self", "List the caller's policies.", func(q *request) (any, error) {
 			return q.listACL(msg.ACLQuery{Noun: acl.Policies, Self: true})
 		}),
@@ -45,7 +45,7 @@ func aclNoun[T any]() []Route {
 	remove := func(q *request) (any, error) { return q.deleteACL(noun) }
 	name := string(noun)
 	return []Route{
-		get("/v1/acl/"+noun.Plural(), "List "+noun.Plural()+".", list),
+		get("/v1/acl/"+noun.Plural(), "List "+noun.Plural()+".", list).paged(),
 		put("/v1/acl/"+name, "Create one "+name+".", write),
 		get("/v1/acl/"+name+"/{id}", "Read, write or delete one "+name+".", read).with(http.MethodPut, write).with(http.MethodDelete, remove),
 	}

@@ -15,12 +15,14 @@ func (s *Server) alertRoutes() []Route {
 		return Route{Path: path, Doc: doc, Methods: map[string]Handler{http.MethodDelete: h}}
 	}
 	return []Route{
-		get("/v1/alerts", "List the alerts that fire in the namespace and in the cluster; `all` adds those that have ended.", s.listAlerts),
+		get("/v1/alerts", "List the alerts that fire in the namespace and in the cluster; `all` adds those that have ended.", s.listAlerts).
+			ofNamespace(isError),
 		get("/v1/alerts/receivers", "List the receivers of alerts, without their secrets; PUT adds one, and takes `replace`.", s.listReceivers).
 			with(http.MethodPut, s.putReceiver),
 		remove("/v1/alerts/receiver/{name}", "Remove a receiver.", s.deleteReceiver),
 		put("/v1/alerts/test", "Send a test to `receiver`, or to all, and report each outcome.", s.testReceivers),
-		get("/v1/alerts/silences", "List the silences; PUT adds one, which lasts two hours unless it has `For`.", s.listSilences).with(http.MethodPut,
+		get("/v1/alerts/silences", "List the silences; PUT adds one, which lasts two hours unless it has `For`.", s.listSilences).
+			ofNamespace(isError).with(http.MethodPut,
 			s.putSilence),
 		remove("/v1/alerts/silence/{id}", "Remove a silence.", s.deleteSilence),
 	}

@@ -9,7 +9,8 @@ import (
 
 func (s *Server) allocRoutes() []Route {
 	return []Route{
-		get("/v1/allocations", "List allocations. With `programs`, each has the images or commands of its tasks.", s.listAllocs),
+		get("/v1/allocations", "List allocations. With `programs`, each has the images or commands of its tasks.", s.listAllocs).
+			paged().ofNamespace(isErrorIfStrict),
 		get("/v1/allocation/{id}", "Read an allocation with its job.", s.getAlloc),
 		put("/v1/allocation/{id}/stop", "Stop an allocation; another is placed.", s.stopAlloc),
 	}

@@ -18,7 +18,7 @@ func (s *Server) backupRoutes() []Route {
 		put("/v1/backup/verify", "Ask for a verification of the backups now.", startBackups(msg.BackupVerify)),
 		get("/v1/backup/runs", "List the backups of the cluster.", s.listBackupRuns),
 		get("/v1/backup/volumes", "List the backups and restores of the namespace's volumes, also of deleted ones; `volume` selects by name or ID.",
-			s.listBackupVolumes),
+			s.listBackupVolumes).ofNamespace(isError),
 		put("/v1/backup/include", "Include a volume or a path of a node in backups, or leave it out.", s.includeInBackups),
 		put("/v1/backup/restore", "Begin to restore a volume.", s.restoreVolume),
 		put("/v1/backup/restore/job", "Begin to restore the volumes of a job together.", s.restoreJob),

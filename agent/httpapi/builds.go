@@ -12,7 +12,7 @@ import (
 
 func (s *Server) buildRoutes() []Route {
 	return []Route{
-		get("/v1/builds", "List the builds of images, newest first, or start one.", s.listBuilds).with(http.MethodPut, s.startBuild),
+		get("/v1/builds", "List the builds of images, newest first, or start one.", s.listBuilds).ofNamespace(isError).with(http.MethodPut, s.startBuild),
 		get("/v1/build/{id}", "Read a build, or cancel it. Its log is that of its allocation.", s.getBuild).with(http.MethodDelete, s.cancelBuild),
 		put("/v1/client/allocation/{alloc}/build", "Upload to a running build: first its input with the manifest of its context, then the files that it wants.",
 			s.uploadToBuild),

@@ -25,7 +25,8 @@ func (s *Server) clientRoutes() []Route {
 		stream("/v1/client/fs/stream/{alloc}", "Follow a file of an allocation.", s.fsStream),
 		stream("/v1/client/fs/logs/{alloc}", "Read or follow a task's log.", s.fsLogs),
 		stream("/v1/client/fs/output/{alloc}", "Read or follow both streams of a task, in order and with times.", s.fsOutput).orSocket(),
-		stream("/v1/logs", "Search the logs of all instances, also ended ones, of the app, job or allocation `name`, in order of time.", s.logSearch),
+		stream("/v1/logs", "Search the logs of all instances, also ended ones, of the app, job or allocation `name`, in order of time.", s.logSearch).
+			unpaged(),
 		get("/v1/client/allocation/{alloc}/stats", "Read an allocation's resource usage.", s.allocStats),
 		put("/v1/client/allocation/{alloc}/restart", "Restart the tasks of an allocation in place.", s.allocRestart),
 		put("/v1/client/allocation/{alloc}/signal", "Signal the tasks of an allocation.", s.allocSignal),
@@ -40,7 +41,7 @@ func (s *Server) clientRoutes() []Route {
 		put("/v1/client/images/inspect", "Read the ports and volumes of an image that the namespace may run; null if no node has it.", s.imageInspect),
 		put("/v1/client/images/prune", "Remove images of a node that no task uses.", s.imagePrune),
 		put("/v1/client/images/load", "Bring an archive of images to a node, and have the cluster hold them.", s.imageLoad),
-		get("/v1/images", "List the loaded images that the cluster holds. With `brief`, their jobs may be left out.", s.loadedImages),
+		get("/v1/images", "List the loaded images that the cluster holds. With `brief`, their jobs may be left out.", s.loadedImages).ofNamespace(isError),
 		get("/v1/images/blob", "Read the manifest of an image that the cluster holds, or with a digest its configuration or a layer.", s.imageBlob).download(),
 		put("/v1/images/remove", "Remove a loaded image, or one of its names.", s.imageRemove),
 		put("/v1/images/copy", "Take a built or loaded image from another region.", s.imageCopy),

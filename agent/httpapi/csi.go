@@ -19,8 +19,8 @@ func (s *Server) csiRoutes() []Route {
 		put("/v1/volume/csi/{id}/create", "Have a plugin make a CSI volume, or expand it.", putCSIVolumes(msg.CSIVolumeCreate)),
 		Route{Path: "/v1/volume/csi/{id}/delete", Doc: "Delete a CSI volume and its data."}.with(http.MethodDelete, s.deleteCSIVolume),
 		Route{Path: "/v1/volume/csi/{id}/detach", Doc: "Take a CSI volume from a node."}.with(http.MethodDelete, s.detachCSIVolume),
-		get("/v1/volumes/external", "List the volumes that a plugin's storage system has.", s.listExternalVolumes),
-		get("/v1/volumes/snapshot", "List, create or delete snapshots of CSI volumes.", s.listCSISnapshots).
+		get("/v1/volumes/external", "List the volumes that a plugin's storage system has.", s.listExternalVolumes).paged(),
+		get("/v1/volumes/snapshot", "List, create or delete snapshots of CSI volumes.", s.listCSISnapshots).paged().
 			with(http.MethodPut, s.createCSISnapshots).with(http.MethodDelete, s.deleteCSISnapshot),
 		get("/v1/plugins", "List the plugins for CSI volumes.", s.listCSIPlugins),
 		get("/v1/plugin/csi/{id}", "Read a plugin for CSI volumes.", s.getCSIPlugin),

@@ -12,15 +12,16 @@ func (s *Server) deploymentRoutes() []Route {
 		return put(path, doc, h).faults(http.StatusInternalServerError)
 	}
 	return []Route{
-		get("/v1/deployments", "List deployments.", s.listDeployments),
+		get("/v1/deployments", "List deployments.", s.listDeployments).paged().ofNamespace(isErrorIfStrict),
 		get("/v1/deployment/{id}", "Read a deployment.", s.getDeployment),
-		get("/v1/deployment/allocations/{id}", "List a deployment's allocations.", s.deploymentAllocs),
+		get("/v1/deployment/allocations/{id}", "List a deployment's allocations.", s.deploymentAllocs).paged(),
 		write("/v1/deployment/fail/{id}", "Fail a deployment.", s.failDeployment),
 		write("/v1/deployment/pause/{id}", "Pause a deployment, or have it go on.", s.pauseDeployment),
 		write("/v1/deployment/promote/{id}", "Promote a deployment's canaries.", s.promoteDeployment),
 		write("/v1/deployment/allocation-health/{id}", "Say which allocations of a deployment are healthy.", s.setAllocHealth),
 		write("/v1/deployment/unblock/{id}", "Refused: no deployment waits for those of other regions.", s.unblockDeployment),
-		get("/v1/scaling/policies", "List scaling policies: all, or those of a job, or of a type.", s.listScalingPolicies),
+		get("/v1/scaling/policies", "List scaling policies: all, or those of a job, or of a type.", s.listScalingPolicies).
+			paged().ofNamespace(isErrorIfStrict),
 		get("/v1/scaling/policy/{id}", "Read a scaling policy.", s.getScalingPolicy),
 		get("/v1/job/{id}/deployments", "List a job's deployments.", s.jobDeployments),
 		get("/v1/job/{id}/deployment", "Read a job's newest deployment.", s.newestDeployment),

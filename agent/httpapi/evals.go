@@ -9,10 +9,11 @@ import (
 
 func (s *Server) evalRoutes() []Route {
 	return []Route{
-		get("/v1/evaluations", "List evaluations, or delete some while the broker is paused.", s.listEvals).with(http.MethodDelete, s.deleteEvals),
-		get("/v1/evaluations/count", "Count evaluations.", s.countEvals),
+		get("/v1/evaluations", "List evaluations, or delete some while the broker is paused.", s.listEvals).
+			paged().ofNamespace(isErrorIfStrict).with(http.MethodDelete, s.deleteEvals),
+		get("/v1/evaluations/count", "Count evaluations.", s.countEvals).paged(),
 		get("/v1/evaluation/{id}", "Read an evaluation.", s.getEval),
-		get("/v1/evaluation/{id}/allocations", "List an evaluation's allocations.", s.evalAllocs),
+		get("/v1/evaluation/{id}/allocations", "List an evaluation's allocations.", s.evalAllocs).paged(),
 	}
 }
 

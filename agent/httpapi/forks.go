@@ -10,7 +10,7 @@ import (
 
 func (s *Server) forkRoutes() []Route {
 	return []Route{
-		get("/v1/forks", "List the forks of all apps, or of the one that `app` names.", s.listForks),
+		get("/v1/forks", "List the forks of all apps, or of the one that `app` names.", s.listForks).ofNamespace(isError),
 		put("/v1/app/{id}/forks", "Start the operation that makes a private copy of an app, as it is or as it was.", s.createFork),
 		Route{Path: "/v1/app/{id}/forks/{name}", Doc: "Have a fork deleted, with its data."}.with(http.MethodDelete, s.deleteFork),
 		put("/v1/apply/rehearse", "Start the operation that tries the release of a finished plan on a fork. It does not make the release. "+

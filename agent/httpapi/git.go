@@ -16,7 +16,8 @@ const maxHookBytes = 1 << 20
 
 func (s *Server) gitRoutes() []Route {
 	return []Route{
-		get("/v1/git", "List the git repositories of apps, with their previews, and the watches of files, whose names end in .set.", s.listSources),
+		get("/v1/git", "List the git repositories of apps, with their previews, and the watches of files, whose names end in .set.", s.listSources).
+			ofNamespace(isError),
 		get("/v1/app/{name}/git", "Read an app's repository, connect and deploy one, or forget it. With branch, delete only that preview.", s.getSource).
 			with(http.MethodPut, s.connectSource).with(http.MethodDelete, s.deleteSource),
 		put("/v1/app/{name}/git/sync", "Check the repository now, and deploy the head of the app's branch, or of a preview's, again. "+

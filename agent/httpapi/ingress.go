@@ -12,7 +12,7 @@ import (
 func (s *Server) ingressRoutes() []Route {
 	return []Route{
 		get("/v1/routes", "List routes with their URL, instances and certificate, and sum up the nodes that serve them. "+
-			"`job` and `hosts`, which has commas, select; `summary` leaves the routes out.", s.listRoutes),
+			"`job` and `hosts`, which has commas, select; `summary` leaves the routes out.", s.listRoutes).unpaged().ofNamespace(isError),
 		put("/v1/routes/retry", "Order the certificate of `host` again now, unless the authority has asked for a pause.", s.retryCertificate),
 		get("/v1/operator/ingress/configuration", "Read the settings of the ingress; PUT replaces them, and takes `cas`.", s.ingressSettings).
 			with(http.MethodPut, s.setIngressSettings),
@@ -32,6 +32,7 @@ func (s *Server) listRoutes(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	q.isOfCluster = summary
 	out.List.Routes = orEmpty(out.List.Routes)
 	return out.List, nil
 }

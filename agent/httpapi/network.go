@@ -13,7 +13,8 @@ func (s *Server) networkRoutes() []Route {
 		get("/v1/network", "Read the cluster's network: its settings, its nodes and what it does not cover. "+
 			"PUT replaces the settings without testing any link, and takes `cas`.", s.network).
 			with(http.MethodPut, s.setNetwork),
-		get("/v1/network/links", "Have the node `node_id` test its tunnels to all nodes, or to those whose IDs `peers` lists with commas.", s.networkLinks),
+		get("/v1/network/links", "Have the node `node_id` test its tunnels to all nodes, or to those whose IDs `peers` lists with commas.", s.networkLinks).
+			unpaged(),
 	}
 }
 

@@ -9,13 +9,13 @@ import (
 
 func (s *Server) networkPolicyRoutes() []Route {
 	return []Route{
-		get("/v1/network/policies", "List network policies, with those of groups and closed namespaces.", s.listNetworkPolicies),
+		get("/v1/network/policies", "List network policies, with those of groups and closed namespaces.", s.listNetworkPolicies).paged().ofNamespace(isError),
 		get("/v1/network/policy/{name...}", "Read, change or delete a network policy.", s.getNetworkPolicy).
 			with(http.MethodPut, s.putNetworkPolicy).with(http.MethodDelete, s.deleteNetworkPolicy),
 		get("/v1/network/policy-status/{name...}", "Read a network policy with the instances that it applies to, and its warnings.", s.networkPolicyStatus),
 		get("/v1/network/explain", "Say whether network policies allow a connection, such as `from` web `to` db:5432, and by which rules.",
 			s.explainConnection),
-		get("/v1/network/graph", "Say which groups of a namespace may connect to which, and on which ports.", s.networkGraph),
+		get("/v1/network/graph", "Say which groups of a namespace may connect to which, and on which ports.", s.networkGraph).unpaged().ofNamespace(isError),
 		get("/v1/client/allocation/{alloc}/refused", "Count the packets to and from an allocation that network policies have dropped.", s.allocRefused),
 	}
 }

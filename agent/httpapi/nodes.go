@@ -11,7 +11,7 @@ import (
 
 func (s *Server) nodeRoutes() []Route {
 	return []Route{
-		get("/v1/nodes", "List nodes.", s.listNodes),
+		get("/v1/nodes", "List nodes.", s.listNodes).paged(),
 		get("/v1/node/{id}", "Read a node.", s.getNode),
 		get("/v1/node/{id}/allocations", "List a node's allocations, whole.", s.nodeAllocs),
 		put("/v1/node/{id}/eligibility", "Open or close a node for new work.", s.nodeEligibility),
@@ -20,8 +20,8 @@ func (s *Server) nodeRoutes() []Route {
 		put("/v1/node/{id}/purge", "Forget a node.", s.purgeNode),
 		put("/v1/node/{id}/lost", "Start the operation that removes a dead machine and brings its data back, or only plan it. Its name will do.", s.loseNode),
 		put("/v1/node/{id}/evaluate", "Create evaluations for the jobs on a node.", s.evaluateNode),
-		get("/v1/node/pool/{name}/nodes", "List the nodes of a pool.", s.poolNodes),
-		get("/v1/node/pool/{name}/jobs", "List the jobs of a pool.", s.poolJobs),
+		get("/v1/node/pool/{name}/nodes", "List the nodes of a pool.", s.poolNodes).paged(),
+		get("/v1/node/pool/{name}/jobs", "List the jobs of a pool.", s.poolJobs).paged(),
 		get("/v1/client/metadata", "Read a node's metadata, or change it.", s.readMeta).with(http.MethodPut, s.writeMeta),
 	}
 }
@@ -94,7 +94,7 @@ func (s *Server) nodeMeta(q *request, node string, change map[string]*string) (a
 func (q *request) nodeID() (string, error) {
 	id := q.r.PathValue("id")
 	if len(id) != 36 {
-		return "", model.Errorf(model.CodeInternal, "node lookup failed: index error: UUID must be 36 characters")
+		return "", nomadFault{bad("node lookup failed: index error: UUID must be 36 characters")}
 	}
 	return id, nil
 }

@@ -20,7 +20,8 @@ import (
 func (s *Server) objectRoutes() []Route {
 	return []Route{
 		get("/v1/objects", "List the Kubernetes objects that a namespace's jobs are converted from, or write such objects with their jobs, variables and "+
-			"policies in one transaction. Each part needs its own permission.", s.listObjects).with(http.MethodPut, s.writeObjects),
+			"policies in one transaction. Each part needs its own permission.", s.listObjects).
+			unpaged().ofNamespace(isErrorIfStrict).with(http.MethodPut, s.writeObjects),
 		put("/v1/apply/commit", "Carry out a finished plan of steppe apply in one transaction, or with `DryRun` check it.", s.writeObjects),
 	}
 }

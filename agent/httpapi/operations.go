@@ -10,7 +10,7 @@ import (
 
 func (s *Server) operationRoutes() []Route {
 	return []Route{
-		get("/v1/operations", "List the operations that the leader drives or has driven, newest first.", s.listOperations),
+		get("/v1/operations", "List the operations that the leader drives or has driven, newest first.", s.listOperations).ofNamespace(isError),
 		get("/v1/operation/{id}", "Read an operation, or cancel it.", s.getOperation).with(http.MethodDelete, s.cancelOperation),
 		put("/v1/database/{id}/password", "Start the operation that gives a database a new password, and its apps the new URL.", s.changePassword),
 	}

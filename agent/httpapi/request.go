@@ -41,6 +41,8 @@ type request struct {
 	at    time.Time // set for a read of the past
 	// repeated is set once a read has had its result. If it is run again, it must not block for another change.
 	repeated bool
+	// isOfCluster is set by a handler if the answer to this request does not depend on its namespace.
+	isOfCluster bool
 	// releaseBody frees the request's slot in the limit on concurrent large bodies. It is nil if the request holds none.
 	releaseBody func()
 }
@@ -67,7 +69,7 @@ func (q *request) run(h Handler) (any, error) {
 			return nil, err
 		}
 	}
-	return q.guarded(h)
+	return q.guarded(func(q *request) (any, error) { return q.list(h) })
 }
 
 func bad(format string, args ...any) error { return model.Errorf(model.CodeInvalid, format, args...) }
@@ -90,7 +92,7 @@ func (q *request) flag(name string) (bool, error) {
 	return b, nil
 }
 
-// strict reports whether deleting an object that does not exist is an error. Nomad API clients expect success, while Steppe's
+// strict reports whether an object or a namespace that does not exist is an error. Nomad API clients expect success, while Steppe's
 // own client (package api) asks for the error.
 func (q *request) strict() bool { return q.param("strict") == "true" }
 
@@ -214,6 +216,12 @@ type statusError struct {
 
 func (e *statusError) Error() string { return e.text }
 
+// nomadFault is a caller's mistake that Nomad answers with 500, on a route whose other mistakes get their own status.
+type nomadFault struct{ error }
+
+// Unwrap gives the error its code.
+func (e nomadFault) Unwrap() error { return e.error }
+
 // writeError writes an error response. It is the only place that maps error codes to HTTP statuses.
 func (q *request) writeError(err error) {
 	status := http.StatusInternalServerError
@@ -221,7 +229,7 @@ func (q *request) writeError(err error) {
 	var own *statusError
 	if errors.As(err, &own) {
 		status, code = own.status, api.CodeOfStatus(own.status)
-	} else {
+	} else if !errors.As(err, new(nomadFault)) {
 		switch code {
 		case model.CodeInvalid:
 			status = http.StatusBadRequest
@@ -250,6 +258,8 @@ func (q *request) writeError(err error) {
 	_, _ = io.WriteString(q.w, text)
 }
 
+const nextTokenHeader = "X-Nomad-Nexttoken"
+
 // meta sets the response headers of a read request.
 func (q *request) meta(m msg.QueryMeta) {
 	h := q.w.Header()
@@ -257,7 +267,7 @@ func (q *request) meta(m msg.QueryMeta) {
 	h.Set("X-Nomad-Knownleader", strconv.FormatBool(m.KnownLeader))
 	h.Set("X-Nomad-Lastcontact", strconv.FormatInt(m.LastContact.Milliseconds(), 10))
 	if m.NextToken != "" {
-		h.Set("X-Nomad-Nexttoken", m.NextToken)
+		h.Set(nextTokenHeader, m.NextToken)
 	}
 }
 

@@ -33,6 +33,9 @@ type Route struct {
 	Needs, WriteNeeds rpc.Needs
 	// Stream marks answers that are not one JSON body.
 	Stream bool
+	// Paging says who applies prefix, filter and the parameters of pages.
+	Paging           Paging
+	unknownNamespace unknownNamespace
 	// socket is true if the streamed response can also be read over a websocket.
 	socket bool
 	// downloads is true if a GET streams a file, which takes memory for answers.

@@ -11,22 +11,25 @@ import (
 func (s *Server) serviceRoutes() []Route {
 	none := missing("service registration")
 	return []Route{
-		get("/v1/services", "List the services that have a ready instance, by namespace.", s.listServices),
+		get("/v1/services", "List the services that have a ready instance, by namespace.", s.listServices).paged().ofNamespace(isErrorIfStrict),
 		get("/v1/services/status",
-			"Describe services: address, names, all instances with their checks, and why endpoints are missing; `name` and `job` select.", s.serviceStatus),
+			"Describe services: address, names, all instances with their checks, and why endpoints are missing; `name` and `job` select.", s.serviceStatus).
+			paged().ofNamespace(isError),
+		get("/v1/services/prometheus", "List the instances of services as targets for Prometheus' `http_sd_configs`, "+
+			"by default of all namespaces; `tag` selects.", s.prometheusTargets).unpaged().ofNamespace(isError),
 		put("/v1/services/renumber", "Move the virtual addresses into the `Range` that the servers are configured with.", s.renumberServices),
 		get("/v1/service/{name}", "List a service's ready instances; `choose` picks some, the same ones for the same key.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{Name: q.r.PathValue("name"), Choose: q.param("choose")})
-		}),
+		}).paged().ofNamespace(isErrorIfStrict),
 		// The route needs no permission here: GET and PUT only return a constant, and the servers check the permission for a DELETE.
 		get("/v1/service/{name}/{id}", "DELETE takes an instance out of the catalogue.", none).
 			with(http.MethodPut, none).with(http.MethodDelete, s.deleteRegistration).needs(rpc.Public),
 		get("/v1/job/{id}/services", "List a job's ready service instances.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{JobID: q.r.PathValue("id")})
-		}),
+		}).paged(),
 		get("/v1/allocation/{id}/services", "List an allocation's ready service instances.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{AllocID: q.r.PathValue("id")})
-		}),
+		}).paged(),
 	}
 }
 

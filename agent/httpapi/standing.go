@@ -7,28 +7,18 @@ import (
 
 func (s *Server) standingRoutes() []Route {
 	return []Route{
-		get("/v1/standing/jobs", "List jobs in short rows with their status. Launches are listed only for `parent` or `job`.", s.jobRows),
+		get("/v1/standing/jobs", "List jobs in short rows with their status. Launches are listed only for `parent` or `job`.", s.jobRows).
+			ofNamespace(isError),
 		get("/v1/standing/allocations", "List allocations in short rows with their status, of a `job` or `node`, or one `id`. "+
-			"Without `all`, those that have ended are left out, except for failures that nothing has replaced.", s.allocRows),
+			"Without `all`, those that have ended are left out, except for failures that nothing has replaced.", s.allocRows).ofNamespace(isError),
 		get("/v1/standing/nodes", "List nodes, or one `node`, in short rows with their status and what is reserved.", s.nodeRows),
 		get("/v1/standing/objects", "List the Kubernetes objects that the token may read, except Events, in short rows, or that of one `job`. "+
-			"`group`, `kind` and `name` select one with its manifest.", s.objectRows),
+			"`group`, `kind` and `name` select one with its manifest.", s.objectRows).ofNamespace(isError),
 	}
-}
-
-// wholeList rejects query parameters that ask for only part of a list. It is for routes that always return the whole list.
-func (q *request) wholeList() error {
-	if q.query.Filter != "" || q.query.Prefix != "" || q.query.PerPage != 0 {
-		return bad("this list comes whole: filter, prefix and per_page apply to /v1/jobs, /v1/allocations and /v1/nodes")
-	}
-	return nil
 }
 
 // standingRows fetches the rows of one of the status lists from the servers.
 func standingRows[Resp any](q *request, m rpc.Method[msg.StandingQuery, Resp], r *msg.StandingQuery) (*Resp, error) {
-	if err := q.wholeList(); err != nil {
-		return nil, err
-	}
 	r.QueryOptions = q.query
 	return call(q, &m, r)
 }
@@ -68,9 +58,6 @@ func (s *Server) nodeRows(q *request) (any, error) {
 }
 
 func (s *Server) objectRows(q *request) (any, error) {
-	if err := q.wholeList(); err != nil {
-		return nil, err
-	}
 	r := &msg.ObjectRowsQuery{QueryOptions: q.query, JobID: q.param("job"), Group: q.param("group"), Kind: q.param("kind"), Name: q.param("name")}
 	out, err := callRead(q, &msg.ObjectRows, r)
 	return orEmpty(out.Rows), err

@@ -19,7 +19,7 @@ func (s *Server) statusRoutes() []Route {
 	return []Route{
 		get("/v1/status/leader", "Name the leader's RPC address.", s.leader),
 		get("/v1/status/peers", "List the raft servers' RPC addresses.", s.peers),
-		get("/v1/status/addresses", "List the servers' hosts, and those that follow the live servers.", s.apiAddresses),
+		get("/v1/status/addresses", "List the servers' hosts, and those that follow the live servers.", s.apiAddresses).unpaged(),
 		get("/v1/regions", "List the regions.", s.regions),
 		get("/v1/region", "Describe a region, and what it copies. With `capabilities`, fail unless the caller has one of them in the namespace.",
 			s.regionStatus),

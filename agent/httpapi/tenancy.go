@@ -17,18 +17,18 @@ import (
 // tenancyRoutes returns the routes for node pools, namespaces and quotas.
 func (s *Server) tenancyRoutes() []Route {
 	return []Route{
-		get("/v1/node/pools", "List node pools, or create or change one.", s.listPools).with(http.MethodPut, s.putPool),
+		get("/v1/node/pools", "List node pools, or create or change one.", s.listPools).paged().with(http.MethodPut, s.putPool),
 		get("/v1/node/pool/{name}", "Read, change or delete a node pool.", s.getPool).
 			with(http.MethodPut, s.putPool).with(http.MethodDelete, s.deletePool),
-		get("/v1/namespaces", "List namespaces.", s.listNamespaces),
+		get("/v1/namespaces", "List namespaces.", s.listNamespaces).paged(),
 		put("/v1/namespace", "Create or change a namespace.", s.putNamespace),
 		get("/v1/namespace/{name}", "Read, change or delete a namespace.", s.getNamespace).
 			with(http.MethodPut, s.putNamespace).with(http.MethodDelete, s.deleteNamespace),
-		get("/v1/quotas", "List quotas.", s.listQuotas),
+		get("/v1/quotas", "List quotas.", s.listQuotas).paged(),
 		put("/v1/quota", "Create or change a quota.", s.putQuota),
 		get("/v1/quota/{name}", "Read, change or delete a quota.", s.getQuota).
 			with(http.MethodPut, s.putQuota).with(http.MethodDelete, s.deleteQuota),
-		get("/v1/quota-usages", "List how much of quotas is in use.", s.listQuotaUsages),
+		get("/v1/quota-usages", "List how much of quotas is in use.", s.listQuotaUsages).paged(),
 		get("/v1/quota/usage/{name}", "Read how much of a quota is in use.", s.getQuotaUsage),
 	}
 }

@@ -14,8 +14,9 @@ import (
 func (s *Server) timelineRoutes() []Route {
 	return []Route{
 		get("/v1/timeline", "List what has happened to an `app`, on a `node` or in the cluster, from `since` to `until`, in at most `limit` folded events; "+
-			"`kind` selects kinds, separated by commas.", s.readTimeline),
-		get("/v1/audit", "List the newest `limit` audit records of all servers from `since` to `until`, by `who`, `action` and `object`.", s.readAudit),
+			"`kind` selects kinds, separated by commas.", s.readTimeline).unpaged(),
+		get("/v1/audit", "List the newest `limit` audit records of all servers from `since` to `until`, by `who`, `action` and `object`.", s.readAudit).
+			unpaged(),
 	}
 }
 

@@ -8,7 +8,8 @@ import (
 
 func (s *Server) trashRoutes() []Route {
 	return []Route{
-		get("/v1/trash", "List the deleted jobs, variables, volumes, namespaces and Kubernetes objects that can be brought back.", s.listTrash),
+		get("/v1/trash", "List the deleted jobs, variables, volumes, namespaces and Kubernetes objects that can be brought back.", s.listTrash).
+			ofNamespace(isError),
 		put("/v1/trash/{kind}/{name...}", "Bring back the newest deletion of a name, or erase all of them. `deleted` chooses one by its index.", s.undo).
 			with(http.MethodDelete, s.eraseTrash),
 	}

@@ -12,10 +12,10 @@ func (s *Server) usageRoutes() []Route {
 	return []Route{
 		get("/v1/usage/groups",
 			"List what task groups use, with a history of `since` in at most `points` values; `job` selects, and adds instances and advice. "+
-				"With `app`, it may also name an app.", s.groupUsage),
+				"With `app`, it may also name an app.", s.groupUsage).ofNamespace(isError),
 		get("/v1/usage/namespaces", "List what namespaces have reserved and used, with a history of `since` in at most `points` values.", s.namespaceUsage),
 		get("/v1/usage/routes", "List the requests, errors and latency of routes and their sums by group, "+
-			"with a history of `since` in at most `points` values; `job` selects.", s.routeUsage),
+			"with a history of `since` in at most `points` values; `job` selects.", s.routeUsage).ofNamespace(isError),
 		get("/v1/usage/nodes", "List what nodes use, with a history of `since` in at most `points` values; `node` selects. "+
 			"With `sum`, one entry adds up the nodes that report, without a history.", s.nodeUsage),
 		get("/v1/usage/allocation/{id}", "Read what an allocation's tasks have used, as its node remembers it; takes `since` and `points`.", s.allocUsage),

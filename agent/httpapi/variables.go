@@ -14,7 +14,8 @@ import (
 
 func (s *Server) variableRoutes() []Route {
 	return []Route{
-		get("/v1/vars", "List variables, without their items. With `projects`, the records of Compose projects have theirs.", s.listVariables),
+		get("/v1/vars", "List variables, without their items. With `projects`, the records of Compose projects have theirs.", s.listVariables).
+			paged().ofNamespace(isErrorIfStrict),
 		// Clients parse the body of every 409 on this route as a variable, so other conflicts return 400.
 		get("/v1/var/{path...}", "Read, write or delete a variable. With a `cas` that is not its ModifyIndex, the answer is 409 and the present variable. "+
 			"`lock-acquire`, `lock-renew` and `lock-release` act on its lock.", s.getVariable).

@@ -13,6 +13,7 @@ import (
 func (s *Server) volumeRoutes() []Route {
 	return []Route{
 		get("/v1/volumes", "List host volumes, of which `name` selects, or with type=csi CSI and NFS volumes. Register CSI volumes.", s.listVolumes).
+			paged().ofNamespace(isErrorIfStrict).
 			with(http.MethodPut, putCSIVolumes(msg.CSIVolumeRegister)),
 		put("/v1/volume/host/create", "Make a host volume, or change one.", putVolume(msg.VolumeCreate)),
 		put("/v1/volume/host/register", "Offer a path of a node as a host volume.", putVolume(msg.VolumeRegister)),

@@ -23,7 +23,7 @@ func (s *Server) whatIfRoutes() []Route {
 		put("/v1/explain/remedy", "Return a job with the steps of a remedy applied, to be planned and registered. It writes nothing.", s.remedy),
 		get("/v1/operator/rebalance", "Tell which running services would move to better nodes, and why.", s.rebalance),
 		put("/v1/whatif", "Tell what would happen if nodes were lost, drained or added, or jobs run, scaled or stopped.", s.whatIf),
-		get("/v1/whatif/losses", "Tell what the loss of each machine would cost the apps that you may read.", s.lossOutlook),
+		get("/v1/whatif/losses", "Tell what the loss of each machine would cost the apps that you may read.", s.lossOutlook).unpaged(),
 	}
 }
 

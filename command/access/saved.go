@@ -103,7 +103,7 @@ func logInWith(ctx context.Context, o *base.IO, option string, data *base.DataOp
 	}
 	t, err := lookUp(ctx, o, secret)
 	if err != nil {
-		return &base.Exit{Code: base.ExitError, Text: "The token is not saved: " + base.Clean(err.Error())}
+		return &base.Exit{Code: base.ExitError, Text: "The token is not saved: " + base.Clean(err.Error()), Cause: err}
 	}
 	if t.SecretID != secret {
 		return errors.New("the cluster does not know this as a token, so it is not saved; without access control you need none")

@@ -83,7 +83,7 @@ func tokenOptions(e *editor[acl.Token]) {
 		}
 		for _, name := range *names {
 			if _, err := policies.get(ctx, o, name); model.CodeOf(err) == model.CodeNotFound {
-				o.Say("Warning: policy %q does not exist, and allows nothing until it is applied", name)
+				return model.Errorf(model.CodeNotFound, "policy %q does not exist: see steppe acl policy list, or apply it first", name)
 			}
 		}
 		return nil
@@ -96,7 +96,7 @@ func ownToken(fs *flag.FlagSet) action {
 		t, _, err := o.Client.ACL().Self(ctx, nil)
 		switch {
 		case model.CodeOf(err) == model.CodeNotFound:
-			return errors.New("this is the identity of a task, not an ACL token: see steppe acl policy self")
+			return model.Errorf(model.CodeNotFound, "this is the identity of a task, not an ACL token: see steppe acl policy self")
 		case err != nil:
 			return err
 		case t.AccessorID == "":

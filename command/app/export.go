@@ -3,7 +3,6 @@ package app
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -54,7 +53,8 @@ func (e *exporting) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	leftOut, err := export.Write(ctx, o.Client, options)
 	if err != nil {
-		return cmp.Or(ctx.Err(), errors.New(err.Error())) // not wrapped, because a broken pipe would count as a success
+		var flat error = model.Errorf(model.CodeOf(err), "%v", err)
+		return cmp.Or(ctx.Err(), flat) // not wrapped, because a broken pipe would count as a success
 	}
 	for _, text := range leftOut {
 		o.Say("Warning: the project lacks %s.", base.Clean(text))

@@ -48,10 +48,20 @@ const (
 type Exit struct {
 	Code int
 	Text string
+	// Cause, which may be nil, gives -json the error's code.
+	Cause error
+}
+
+// ExitFor returns an Exit with the text of an error.
+func ExitFor(code int, cause error) *Exit {
+	return &Exit{Code: code, Text: cause.Error(), Cause: cause}
 }
 
 // Error returns the text.
 func (e *Exit) Error() string { return e.Text }
+
+// Unwrap returns the cause.
+func (e *Exit) Unwrap() error { return e.Cause }
 
 // Command is one subcommand of the CLI.
 //
@@ -116,7 +126,7 @@ func (c *Command) RunWith(client api.Config, args []string, in io.Reader, out, e
 	defer flushOut()
 	errOut, flushErr := guard(errOut)
 	defer flushErr()
-	o := &IO{In: in, Out: out, Err: errOut, client: client}
+	o := &IO{In: in, Out: out, Err: errOut, client: client, json: &jsonOutput{}}
 	defer o.disconnect()
 	r := c.New()
 	fs := flag.NewFlagSet(c.Name, flag.ContinueOnError)
@@ -127,31 +137,42 @@ func (c *Command) RunWith(client api.Config, args []string, in io.Reader, out, e
 		args = rewriter.Rewrite(args)
 	}
 	rest, err := parseAnywhere(fs, args, c.Verbatim)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
+	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprint(out, c.Help())
 		return ExitOK
-	case c.Unavailable != "":
-		return c.report(o, &Exit{Code: ExitError, Text: c.Unavailable})
-	case err != nil:
-		return c.usage(o, optionError(fs, err))
-	case len(rest) < c.MinArgs:
-		return c.usage(o, fmt.Sprintf("Too few arguments: %s takes %s.", c.Name, c.Args))
-	case c.MaxArgs >= 0 && len(rest) > c.MaxArgs:
-		return c.usage(o, fmt.Sprintf("Too many arguments: %s takes %s, not %q.", c.Name, cmp.Or(c.Args, "none"), rest))
+	}
+	if err := c.checkArguments(fs, rest, err); err != nil {
+		o.json.isWanted = asksForJSON(fs, args)
+		return c.conclude(o, err)
 	}
 	o.terminal()
 	if err := checkForeign(o); err != nil {
-		return c.report(o, err)
+		o.json.isWanted = asksForJSON(fs, args)
+		return c.conclude(o, err)
 	}
 	c.warnOfMeanings(fs, o)
-	if c.runsFile() {
-		o.chooseJSON(fs, rest[0])
-	}
+	c.chooseJSON(fs, o, rest)
 	if o.wantsOutcome {
 		return c.withOutcome(o, func() error { return c.execute(fs, r, o, rest) })
 	}
-	return c.report(o, c.execute(fs, r, o, rest))
+	return c.conclude(o, c.execute(fs, r, o, rest))
+}
+
+func (c *Command) checkArguments(fs *flag.FlagSet, args []string, parseErr error) error {
+	var text string
+	switch {
+	case c.Unavailable != "":
+		return &Exit{Code: ExitError, Text: c.Unavailable}
+	case parseErr != nil:
+		text = optionError(fs, parseErr)
+	case len(args) < c.MinArgs:
+		text = fmt.Sprintf("Too few arguments: %s takes %s.", c.Name, c.Args)
+	case c.MaxArgs >= 0 && len(args) > c.MaxArgs:
+		text = fmt.Sprintf("Too many arguments: %s takes %s, not %q.", c.Name, cmp.Or(c.Args, "none"), args)
+	default:
+		return nil
+	}
+	return ExitFor(cmp.Or(c.Fault, ExitError), model.Errorf(model.CodeInvalid, "%s\nFor help: steppe %s -help", text, c.Name))
 }
 
 // connect makes the client, from the options, the environment, the context and the saved credentials, in that order.
@@ -193,6 +214,9 @@ func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) erro
 		if err := o.logIn(); err != nil {
 			return err
 		}
+		if c.mayList() {
+			o.Client = o.Client.Strict()
+		}
 	}
 	if o.client.At.IsZero() {
 		o.useLocal(c.Local)
@@ -214,6 +238,12 @@ func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) erro
 		o.learnServers()
 	}
 	return o.explainLocal(err)
+}
+
+// mayList reports whether the command may print a list. The others may create the namespace in which they look.
+func (c *Command) mayList() bool {
+	words := strings.Fields(cmp.Or(c.Alias, c.Name))
+	return slices.Contains([]string{"list", "status", "ps"}, words[len(words)-1])
 }
 
 // report prints what went wrong and maps it to an exit code.
@@ -265,10 +295,4 @@ func (o *IO) LacksLeader() bool {
 	defer cancel()
 	meta, err := o.Client.Get(ctx, "/v1/namespaces", &api.Query{Stale: true}, nil)
 	return err == nil && !meta.KnownLeader
-}
-
-func (c *Command) usage(o *IO, text string) int {
-	o.Say("%s", text)
-	o.Say("For help: steppe %s -help", c.Name)
-	return cmp.Or(c.Fault, ExitError)
 }

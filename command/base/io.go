@@ -38,6 +38,7 @@ type IO struct {
 
 	wantsOutcome        bool
 	outcome             *outcome // nil without -json
+	json                *jsonOutput
 	noColor, forceColor bool
 	outColor, errColor  bool
 	client              api.Config
@@ -119,6 +120,9 @@ func (o *IO) Data(opts DataOptions, v any) (bool, error) {
 
 // PrintJSON writes v as data.
 func (o *IO) PrintJSON(v any) error {
+	if o.json != nil {
+		o.json.isPrinted.Store(true)
+	}
 	enc := json.NewEncoder(o.Out)
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "    ")

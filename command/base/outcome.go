@@ -59,14 +59,20 @@ func (c *Command) outcomeFlag(fs *flag.FlagSet, o *IO) {
 // runsFile reports whether the command's -json may describe either its input or its output.
 func (c *Command) runsFile() bool { return c.Name == "run" || c.Name == "job run" }
 
-// chooseJSON resolves the ambiguous -json option of steppe run. If the input is JSON, the option describes the input. Otherwise
-// it asks for JSON output.
-func (o *IO) chooseJSON(fs *flag.FlagSet, input string) {
-	option := fs.Lookup("json").Value
-	if option.String() == "true" && !o.mayBeJSON(input) {
-		_ = option.Set("false") // cannot fail for a boolean option
+// chooseJSON decides whether the output is JSON. If a job file is JSON, -json describes that, and not the output.
+func (c *Command) chooseJSON(fs *flag.FlagSet, o *IO, args []string) {
+	isSet := func(name, value string) bool {
+		return fs.Lookup(name) != nil && fs.Lookup(name).Value.String() == value
+	}
+	isOfOutput := isSet("json", "true")
+	if isOfOutput && fs.Lookup("json-output") != nil {
+		isOfOutput = cmp.Or(c.Alias, c.Name) != "job validate" && len(args) > 0 && !o.mayBeJSON(args[0])
+	}
+	if isOfOutput && c.runsFile() {
+		_ = fs.Set("json", "false") // cannot fail for a boolean option
 		o.wantsOutcome = !Given(fs, "output")
 	}
+	o.json.isWanted = isOfOutput || isSet("json-output", "true") || isSet("out", "json")
 }
 
 // mayBeJSON looks at the beginning of a file or of standard input, without consuming it.
@@ -103,10 +109,7 @@ func (c *Command) withOutcome(o *IO, run func() error) int {
 	code := c.report(o, err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	object := map[string]any{"OK": code == ExitOK, "ExitCode": code}
-	if err != nil && err.Error() != "" {
-		object["Error"] = strings.TrimSpace(err.Error())
-	}
+	object := endOf(code, err)
 	if text := strings.Trim(r.text.String(), "\n"); text != "" {
 		object["Output"] = strings.Split(text, "\n")
 	}

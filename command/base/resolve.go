@@ -37,7 +37,7 @@ func Ambiguous(what, prefix string, rows [][]string) error {
 	if len(rows) > maxListed {
 		b.WriteString("... and more\n")
 	}
-	return &Exit{ExitError, strings.TrimRight(b.String(), "\n")}
+	return ExitFor(ExitError, model.Errorf(model.CodeInvalid, "%s", strings.TrimRight(b.String(), "\n")))
 }
 
 // searched returns a list query for ids that begin with prefix: in all namespaces,

@@ -4,7 +4,6 @@ package deploy
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"maps"
 	"os"
@@ -110,7 +109,7 @@ func (d *deployer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	}
 	out, err := d.release(ctx, o, nil)
 	if d.json {
-		return errors.Join(err, o.PrintJSON(out))
+		o.Answer(out)
 	}
 	return err
 }
@@ -188,7 +187,7 @@ func (d *deployer) spread(ctx context.Context, o *base.IO) error {
 		warnOfMissingSettings(ctx, o, name, results[name].Set)
 	}
 	if d.json {
-		return errors.Join(err, o.PrintJSON(results))
+		o.Answer(results)
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package deploy
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"path"
 	"slices"
@@ -112,10 +111,7 @@ func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 		return err
 	}
 	app := cmp.Or(d.options.Name, deploy.NameFor(strings.TrimSuffix(path.Base(origin.URL.Path), ".git")), "app")
-	before, _, err := o.Client.Git().List(ctx, &api.Query{Prefix: app})
-	if model.CodeOf(err) == model.CodeNotFound {
-		return model.Errorf(model.CodeInvalid, "this cluster cannot deploy repositories yet: upgrade its agents")
-	}
+	before, _, _ := o.Client.Git().List(ctx, &api.Query{Prefix: app}) // connecting says what is wrong
 	out, err := o.Client.Git().Connect(ctx, app, &d.repository.request)
 	if err != nil {
 		return err
@@ -144,7 +140,8 @@ func sayDeleted(o *base.IO, before []*repos.Source, now *repos.Source) {
 // printURLs prints the URLs of a deployed branch, or else all as JSON, and passes a failure on.
 func printURLs(o *base.IO, asJSON bool, all any, b *repos.Branch, failure error) error {
 	if asJSON {
-		return errors.Join(failure, o.PrintJSON(all))
+		o.Answer(all)
+		return failure
 	}
 	if failure == nil && b.Status == repos.Deployed {
 		for _, url := range b.URLs {

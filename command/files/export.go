@@ -61,7 +61,7 @@ func (e *exporter) Run(ctx context.Context, o *base.IO, args []string) error {
 		return fmt.Errorf("writing into %s: %w", args[0], err)
 	}
 	if e.json {
-		err = o.PrintJSON(struct {
+		o.Answer(struct {
 			layout.Report
 			Warnings []string
 		}{report, exported.Warnings})
@@ -74,10 +74,10 @@ func (e *exporter) Run(ctx context.Context, o *base.IO, args []string) error {
 	if namespace != model.AllNamespaces {
 		o.Say("This is only the namespace %s. For all: -namespace '*'", base.Clean(namespace))
 	}
-	if err == nil && len(report.Kept) > 0 {
+	if len(report.Kept) > 0 {
 		return &base.Exit{Code: base.ExitError, Text: "Changed files are kept. See how they differ with steppe plan, or remove them and export again."}
 	}
-	return err
+	return nil
 }
 
 func printReport(o *base.IO, dir string, report layout.Report) {

@@ -3,7 +3,6 @@ package files
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"path"
 	"slices"
@@ -90,7 +89,7 @@ func (w *Watch) Connect(ctx context.Context, o *base.IO, name string, prune, det
 	o.Say("The watch %s may change %s.", out.Source.Name(), scope)
 	err = follow.Connected(ctx, o, out, detach)
 	if asJSON {
-		return errors.Join(err, o.PrintJSON(out))
+		o.Answer(out)
 	}
 	return err
 }

@@ -137,7 +137,7 @@ func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 		err = a.finish(ctx, &text, args)
 	}
 	if a.json {
-		err = errors.Join(err, o.PrintJSON(set.Result(err)))
+		o.Answer(set.Result(err))
 	} else if a.markdown {
 		o.Print("%s", files.Markdown(o, set.Result(err)))
 	}

@@ -86,7 +86,7 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if err := bare(l.Check(session(o))); err != nil {
-		return &base.Exit{Code: planError, Text: err.Error()}
+		return base.ExitFor(planError, err)
 	}
 	if l.Region != "" {
 		o.Client = o.Client.WithRegion(l.Region)
@@ -133,7 +133,7 @@ func (p *plan) bundle(ctx context.Context, o *base.IO, options apply.Options, ar
 	a := &applier{file: File{p.file}, keep: p.keep, options: options, json: p.file.JSON || p.data.JSON, regions: p.regions}
 	a.file.options.JSON, a.markdown = false, p.markdown
 	if err := a.Run(ctx, o, args); err != nil {
-		return &base.Exit{Code: planError, Text: err.Error()}
+		return base.ExitFor(planError, err)
 	}
 	if a.changed || a.differs && options.Forecast { // job plan counts only what would be written
 		return &base.Exit{Code: planChanges}

@@ -58,15 +58,15 @@ func (p *planFiles) asWatch(ctx context.Context, o *base.IO, args []string, hasO
 		return err
 	}
 	if p.file.JSON || p.data.JSON {
-		err = o.PrintJSON(result)
+		o.Answer(result)
 	} else {
 		o.Print("%s", files.Markdown(o, result))
 	}
 	switch {
-	case err == nil && len(result.Problems) > 0:
-		return &base.Exit{Code: planError}
-	case err == nil && files.Differs(result):
+	case len(result.Problems) > 0:
+		return base.ExitFor(planError, model.Errorf(model.CodeInvalid, "The watch would refuse these files."))
+	case files.Differs(result):
 		return &base.Exit{Code: planChanges}
 	}
-	return err
+	return nil
 }

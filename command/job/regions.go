@@ -113,7 +113,7 @@ func (a *applier) spread(ctx context.Context, o *base.IO, block *model.Multiregi
 		return err
 	})
 	if a.json {
-		return errors.Join(err, o.PrintJSON(results))
+		o.Answer(results)
 	}
 	return err
 }

@@ -281,7 +281,7 @@ func reported(o *base.IO, err error) error {
 	}
 	exit, is := errors.AsType[*base.Exit](err)
 	if !is {
-		exit = &base.Exit{Code: base.ExitError, Text: "Error: " + strings.TrimSpace(err.Error())}
+		exit = &base.Exit{Code: base.ExitError, Text: "Error: " + strings.TrimSpace(err.Error()), Cause: err}
 	}
 	if exit.Text != "" {
 		o.Say("%s", exit.Text)

@@ -5,7 +5,10 @@ import (
 	"context"
 	"flag"
 	"slices"
+	"strings"
+	"unicode"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/alerts"
 	"github.com/steppe-project/steppe/command/alloc"
 	"github.com/steppe-project/steppe/command/base"
@@ -42,6 +45,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if len(args) == 0 {
 		err := s.as(ctx, o, job.Status, args)
 		if err == nil && !s.JSON && s.Template == "" {
+			nameOtherNamespaces(ctx, o)
 			alerts.Summary(ctx, o, s.Verbose)
 		}
 		return err
@@ -73,6 +77,33 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		return s.as(ctx, o, only, args)
 	}
 	return base.Ambiguous("id", args[0], rows)
+}
+
+// nameOtherNamespaces keeps a cluster from looking empty whose teams all have a namespace. It reads one job of each, so that its
+// cost does not grow with the jobs.
+func nameOtherNamespaces(ctx context.Context, o *base.IO) {
+	const maxNamed = 10
+	own, q := cmp.Or(o.Client.Config().Namespace, model.DefaultNamespace), &api.Query{Namespace: model.AllNamespaces, PerPage: 1}
+	var others []string
+	for own != model.AllNamespaces && len(others) <= maxNamed {
+		jobs, meta, err := o.Client.Jobs().List(ctx, q)
+		if err != nil || len(jobs) == 0 { // the token may be for one namespace only
+			break
+		}
+		if jobs[0].Namespace != own {
+			others = append(others, jobs[0].Namespace)
+		}
+		if meta.NextToken == "" {
+			break
+		}
+		q.NextToken = jobs[0].Namespace + "." + string(unicode.MaxRune) // after its last job
+	}
+	if len(others) > maxNamed {
+		others[maxNamed] = "and more"
+	}
+	if len(others) > 0 {
+		o.Say("\nOther namespaces with jobs: %s. To see all: steppe status -namespace '*'", base.Clean(strings.Join(others, ", ")))
+	}
 }
 
 // as runs another command with this one's options.

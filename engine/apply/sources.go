@@ -5,10 +5,12 @@ package apply
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/kinds"
 )
@@ -38,7 +40,7 @@ func (s *Set) opener(ctx context.Context) func(kinds.Key, string) (string, error
 // since its last version has had another.
 func (s *Set) hideSecrets(steps []*Step) {
 	for _, st := range seq.Select(steps, func(st *Step) bool { return st.JobDiff != nil && !st.Declared }) {
-		hidesAll, known := s.o.showsHidden(st.Job), secretsOf(st.Job)
+		hidesAll, known := s.o.showsHidden(st.Job), secretWords(st.Job)
 		st.JobDiff.EachField(func(f *jobdiff.Field) {
 			shown := kinds.Value{Text: f.New, IsSecret: hidesAll}.Masked(known)
 			f.Old = kinds.Value{Text: f.Old, IsSecret: hidesAll || shown != f.New}.Masked(known)
@@ -47,14 +49,13 @@ func (s *Set) hideSecrets(steps []*Step) {
 	}
 }
 
-// secretsOf returns what looks secret in a job. A word of a command shows that only beside the others.
-func secretsOf(job *model.Job) (secrets []string) {
-	note := func(secret string) string {
-		secrets = append(secrets, secret)
-		return secret
-	}
+// secretWords returns the words of a job's commands that have a secret. Such a word shows that only beside the others.
+func secretWords(job *model.Job) (secrets []string) {
 	_ = kinds.ReplaceValues(kinds.KindJob, job, func(v kinds.Value) (string, error) { // it does not fail
-		v.ReplaceSecrets(nil, note)
+		if words := strings.Split(v.Text, apps.WordBreak); len(words) > 1 {
+			shown := strings.Split(v.Masked(nil), apps.WordBreak)
+			secrets = append(secrets, seq.Select(words, func(word string) bool { return !slices.Contains(shown, word) })...)
+		}
 		return v.Text, nil
 	})
 	return secrets
@@ -68,7 +69,7 @@ func (s *Set) shownSource(l *JobFile) string {
 	case s.options.upload != nil:
 		return l.Submission.Source
 	}
-	return kinds.Value{Text: l.Submission.Source}.Masked(secretsOf(l.Job))
+	return kinds.Value{Text: l.Submission.Source}.Masked(secretWords(l.Job))
 }
 
 // sources returns what the cluster is to keep of the converted files. A dry run sends no text.

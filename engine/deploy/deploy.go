@@ -254,9 +254,6 @@ func (r *run) prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if _, _, err := r.client.Apps().Databases(ctx, nil); notFound(err) {
-		return invalid("this cluster cannot deploy yet: upgrade its agents, or use steppe apply")
-	}
 	r.routes, err = r.client.Ingress().Summary(ctx)
 	return err
 }

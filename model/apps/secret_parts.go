@@ -17,7 +17,7 @@ const WordBreak = "\x00"
 
 var (
 	// namedValue matches what precedes a value: NAME=, "name":, name: and --name.
-	namedValue = lazy.Regexp(`([\w.-]+)(?:["']?[ \t]*=[ \t]*|["']:[ \t]*|:[ \t]+)|(?:^|[\s\x00])(--?[\w-]+)[ \t\x00]+`)
+	namedValue = lazy.Regexp(`([\w.-]+)(?:["']?[ \t]*=[ \t]*|["']:[ \t]*|:[ \t]+)|\B(--?[\w-]+)[ \t\x00]+`)
 	// directive matches the name in the lines of files such as redis.conf.
 	directive = lazy.Regexp(`(?im)(?:^|[ \t])(\w*(?:password|passwd|_secret)|requirepass|masterauth|auth_pass|identified by)[ \t]+`)
 	value     = lazy.Regexp(`^(?:"([^"\n\x00]*)"|'([^'\n\x00]*)'|([^\s\x00"']+))`)

@@ -10,6 +10,7 @@ import (
 func TestSecretParts(t *testing.T) {
 	for text, want := range map[string]string{
 		"serve --password=hunter2 --port=80":                                    "hunter2",
+		"serve\x00-v\x00--password\x00hunter":                                   "hunter",
 		"serve|--db-password|two words|--verbose":                               "two words",
 		"serve --api-key hunter2 -v":                                            "hunter2",
 		"A=1\nAPI_TOKEN=hunter2\nTOKEN_TTL=3600\n":                              "hunter2",

@@ -55,6 +55,8 @@ var (
 		Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
 	ServiceRegistrations = rpc.Method[ServiceQuery, RegistrationsResponse]{Name: "Service.Registrations",
 		Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
+	ServiceInstances = rpc.Method[ServiceQuery, RegistrationsResponse]{Name: "Service.Instances",
+		Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
 	ServiceStatus = rpc.Method[ServiceQuery, ServiceStatusResponse]{Name: "Service.Status", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
 	ServiceDelete = rpc.Method[ServiceDeleteRequest, WriteMeta]{Name: "Service.Delete", Forward: rpc.Leader,
 		Keyed: true, Needs: named(acl.SubmitJob, acl.DeleteServiceRegistration)}

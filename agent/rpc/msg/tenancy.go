@@ -29,6 +29,8 @@ type NameRequest struct {
 type NamespacesResponse struct {
 	QueryMeta
 	Namespaces []*tenancy.Namespace
+	// LacksOwn is set if the request's own namespace does not exist. Only those learn it who could see that namespace.
+	LacksOwn bool `msg:",omitempty"`
 }
 
 // NamespaceUpsertRequest creates or changes a namespace.

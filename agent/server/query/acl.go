@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/listfilter"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -164,7 +165,7 @@ func (v aclView) list(r *msg.ACLQuery) (rows []acl.Row, next string, err error) 
 	if !all && r.Noun != acl.Policies && r.Noun != acl.Roles {
 		return nil, "", errManagement
 	}
-	filter, err := filterFor(&r.QueryOptions)
+	filter, err := listfilter.New(r.Filter)
 	if err != nil {
 		return nil, "", err
 	}
@@ -173,12 +174,12 @@ func (v aclView) list(r *msg.ACLQuery) (rows []acl.Row, next string, err error) 
 			continue
 		}
 		row = v.current(row).Stub() // strip secrets first, or the filter could be used to guess them
-		if filter != nil {
-			if match, err := filter.Evaluate(row.Head().Value); err != nil {
-				return nil, "", model.Errorf(model.CodeInvalid, "failed to read result page: %w", err)
-			} else if !match {
-				continue
-			}
+		matches, err := filter.Matches(row.Head().Value)
+		if err != nil {
+			return nil, "", err
+		}
+		if !matches {
+			continue
 		}
 		if r.PerPage > 0 && len(rows) == r.PerPage {
 			return rows, *row.Head().Key, nil

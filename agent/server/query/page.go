@@ -5,10 +5,10 @@ import (
 	"iter"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/listfilter"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -19,27 +19,20 @@ func page[T any](rows iter.Seq[*T], o *msg.QueryOptions, keep func(*T) bool, tok
 	if o.PerPage < 0 {
 		return nil, "", model.Errorf(model.CodeInvalid, "per_page must not be negative: %d", o.PerPage)
 	}
-	filter, err := filterFor(o)
+	filter, err := listfilter.New(o.Filter)
 	if err != nil {
 		return nil, "", err
 	}
-	deadline := time.Now().Add(maxFilterTime)
 	for row := range rows {
 		if keep != nil && !keep(row) {
 			continue
 		}
-		if filter != nil {
-			if time.Now().After(deadline) {
-				return nil, "", model.Errorf(model.CodeInvalid, "the filter takes longer than %s: make it simpler, or narrow the list with prefix or namespace",
-					maxFilterTime)
-			}
-			match, err := filter.Evaluate(row)
-			if err != nil {
-				return nil, "", model.Errorf(model.CodeInvalid, "failed to read result page: %w", err)
-			}
-			if !match {
-				continue
-			}
+		matches, err := filter.Matches(row)
+		if err != nil {
+			return nil, "", err
+		}
+		if !matches {
+			continue
 		}
 		if o.PerPage > 0 && len(items) == o.PerPage {
 			return items, token(row), nil

@@ -72,6 +72,7 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.DeploymentGet, q.deploymentGet)
 	rpc.Handle(srv, msg.ServiceList, q.serviceList)
 	rpc.Handle(srv, msg.ServiceRegistrations, q.serviceRegistrations)
+	rpc.Handle(srv, msg.ServiceInstances, q.serviceInstances)
 	rpc.Handle(srv, msg.ServiceStatus, q.serviceStatus)
 	rpc.Handle(srv, msg.AllocList, q.allocList)
 	rpc.Handle(srv, msg.AllocGet, q.allocGet)

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/listfilter"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -113,7 +114,7 @@ func TestBadLists(t *testing.T) {
 			`failed to read result page: error finding value in datum: /Foo at part 0: couldn't find key: struct field with name "Foo"`},
 		{func(o *msg.QueryOptions) { o.Filter = "ID ==" }, "failed to read filter expression: "},
 		{func(o *msg.QueryOptions) { o.Filter = strings.Repeat("(", 5000) + "ID == 1" }, "failed to read filter expression: "},
-		{func(o *msg.QueryOptions) { o.Filter = strings.Repeat("x", maxFilterBytes+1) }, "failed to read filter expression: "},
+		{func(o *msg.QueryOptions) { o.Filter = strings.Repeat("x", listfilter.MaxBytes+1) }, "failed to read filter expression: "},
 		{func(o *msg.QueryOptions) { o.PerPage = -1 }, "per_page"},
 		{func(o *msg.QueryOptions) { o.NextToken = "nonsense" }, "next_token"},
 	} {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 )
@@ -81,8 +82,8 @@ func (q *Queries) serviceRegistrations(ctx context.Context, r *msg.ServiceQuery)
 		func(snap *state.Snapshot) (result[msg.RegistrationsResponse], error) {
 			list, err := registrations(snap, r)
 			if err == nil {
-				list, _, err = page(permitted(ctx, msg.ServiceRegistrations.Needs, slices.Values(list)),
-					&msg.QueryOptions{Filter: r.Filter}, (*model.ServiceRegistration).Ready, nil)
+				keep := func(s *model.ServiceRegistration) bool { return s.Ready() && strings.HasPrefix(s.ID, r.Prefix) }
+				list, _, err = page(permitted(ctx, msg.ServiceRegistrations.Needs, slices.Values(list)), &msg.QueryOptions{Filter: r.Filter}, keep, nil)
 			}
 			if err != nil {
 				return result[msg.RegistrationsResponse]{}, err
@@ -93,6 +94,15 @@ func (q *Queries) serviceRegistrations(ctx context.Context, r *msg.ServiceQuery)
 			list, next, err := pageOf(list, &r.QueryOptions, func(s *model.ServiceRegistration) string { return s.Namespace + "." + s.ID })
 			return result[msg.RegistrationsResponse]{&msg.RegistrationsResponse{Registrations: list}, snap.TableIndex(state.TableRegistrations), next}, err
 		})
+}
+
+// serviceInstances lists the instances of all services, ready or not.
+func (q *Queries) serviceInstances(ctx context.Context, r *msg.ServiceQuery) (*msg.RegistrationsResponse, error) {
+	keep := func(s *model.ServiceRegistration) bool { return visible(&r.QueryOptions, s.Namespace) }
+	return run(ctx, q, &r.QueryOptions, table(state.TableRegistrations), func(snap *state.Snapshot) (result[msg.RegistrationsResponse], error) {
+		list := slices.Collect(seq.Filter(permitted(ctx, msg.ServiceInstances.Needs, snap.AllRegistrations()), keep))
+		return result[msg.RegistrationsResponse]{&msg.RegistrationsResponse{Registrations: list}, snap.TableIndex(state.TableRegistrations), ""}, nil
+	})
 }
 
 // registrations returns the service registrations of the requested allocation, job or service.

@@ -34,8 +34,10 @@ func (q *Queries) namespaces(ctx context.Context, r *msg.StatusRequest) (*msg.Na
 		func(snap *state.Snapshot) (result[msg.NamespacesResponse], error) {
 			rows := snap.Namespaces(state.Range{Prefix: r.Prefix, From: state.Key{ID: r.NextToken}, Reverse: r.Reverse})
 			list, next, err := page(permitted(ctx, seeNamespace, rows), &r.QueryOptions, nil, func(n *tenancy.Namespace) string { return n.Name })
+			own := namespaceOf(&r.QueryOptions)
+			lacksOwn := own != "" && snap.Namespace(own) == nil && seeNamespace.Allows(rpc.PrincipalOf(ctx), own)
 			return result[msg.NamespacesResponse]{
-				&msg.NamespacesResponse{Namespaces: list}, snap.TableIndex(state.TableNamespaces), next}, err
+				&msg.NamespacesResponse{Namespaces: list, LacksOwn: lacksOwn}, snap.TableIndex(state.TableNamespaces), next}, err
 		})
 }
 

@@ -61,11 +61,6 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 		o.Say("Not published: %s. To publish a file, add the line !NAME to .dockerignore", strings.Join(seq.Abridge(files.Withheld, maxWithheld), ", "))
 	}
 	b, err := c.Builds().Start(ctx, &o.Request)
-	if model.CodeOf(err) == model.CodeNotFound {
-		if _, _, old := c.Builds().List(ctx, nil); model.CodeOf(old) == model.CodeNotFound {
-			err = model.Errorf(model.CodeInvalid, "this cluster cannot build images yet: upgrade its agents")
-		}
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -70,16 +70,21 @@ func (d *described) check(method, path, part string, text []byte) {
 	}
 }
 
-var pathParameter = regexp.MustCompile(`([\w-]+)/\{\w+\}`)
+var pathParameter = regexp.MustCompile(`([\w-]+)/\{[\w.]+\}`)
+
+// targetOf puts the objects of fill into a path.
+func (d *described) targetOf(path string) string {
+	return pathParameter.ReplaceAllStringFunc(path, func(part string) string {
+		noun, _, _ := strings.Cut(part, "/")
+		return noun + "/" + cmp.Or(d.ids[noun], "web")
+	})
+}
 
 // call makes a request such as "GET /v1/job/{id}?x=1", and returns its answer.
 func (d *described) call(request, body string) ([]byte, error) {
 	method, target, _ := strings.Cut(request, " ")
 	path, _, _ := strings.Cut(target, "?")
-	target = pathParameter.ReplaceAllStringFunc(target, func(part string) string {
-		noun, _, _ := strings.Cut(part, "/")
-		return noun + "/" + cmp.Or(d.ids[noun], "web")
-	})
+	target = d.targetOf(target)
 	if body != "" {
 		d.check(method, path, "requestBody", []byte(body))
 	}
@@ -104,7 +109,7 @@ func (d *described) fill(a *agent) {
 	succeed(0, json.Unmarshal(succeed(d.call("PUT /v1/acl/bootstrap?enable=true", "")), &root))
 	d.client = succeed(api.New(api.Config{Address: a.addr(), Token: root.SecretID}))
 	for _, write := range [][2]string{
-		{"PUT /v1/job/{id}/plan", `{"Diff":true,"Job":` + job + `}`}, {"PUT /v1/validate/job", `{"Job":` + job + `}`}, {"POST /v1/jobs", `{"Job":` + job + `}`},
+		{"PUT /v1/job/{id}/plan", `{"Diff":true,"Job":` + job + `}`}, {"PUT /v1/validate/job", `{"Job":` + job + `}`}, {"PUT /v1/jobs", `{"Job":` + job + `}`},
 		{"PUT /v1/var/{path}", `{"Items":{"k":"v"}}`}, {"PUT /v1/namespace", `{"Name":"web"}`}, {"PUT /v1/node/pools", `{"Name":"web"}`},
 		{"PUT /v1/quota", `{"Name":"web","Limits":[{"Region":"global","RegionLimit":{"CPU":100}}]}`},
 		{"PUT /v1/acl/policy/{id}", `{"Rules":"node { policy = \"read\" }"}`}, {"PUT /v1/acl/role", `{"Name":"web","Policies":[{"Name":"web"}]}`},

@@ -194,7 +194,7 @@ func (s watched) changeByHand() {
 	for _, line := range want {
 		s.prints(line, "git", "status", "web")
 	}
-	s.prints("app web in default: env.VERSION", "alert", "list", "-json")
+	s.prints(", by Bootstrap Token, at 20", "alert", "list", "-json")
 	s.has(s.cli("env", "list", "web"), "by-hand")
 	s.cli("env", "unset", "-detach", "wiki", "MODE")
 	s.cli("git", "sync", "web")

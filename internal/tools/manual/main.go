@@ -129,14 +129,12 @@ func spellings() string {
 func routes() string {
 	var b strings.Builder
 	b.WriteString(generated + "# The HTTP API\n\n" +
-		"Request and response bodies, headers and status codes are those of the Nomad API. " +
-		"Every agent serves every route. The parameters `?region=`, `?namespace=`, `?stale`, " +
-		"`?index=` and `?wait=` (blocking), `?prefix=`, `?filter=`, `?per_page=` and `?next_token=` apply where they make sense.\n\n" +
+		"Every agent serves every route. Those that Nomad has keep its bodies, headers and statuses. " +
+		"Reads take `?region=`, `?namespace=`, `?stale`, and for blocking `?index=` and `?wait=`. " +
+		"[Scripts](scripts.md) has the rules for errors and lists.\n\n" +
 		"The [OpenAPI description](openapi.json) has the parameters of every route and the schemas of its bodies, for tools that generate clients. " +
 		"Agents serve it at `/docs/openapi.json`.\n\n" +
 		"- **`Server-Timing`** in a JSON answer says how many milliseconds the agent took, including any wait of a blocking query.\n" +
-		"- **Errors** are plain text. The header `X-Steppe-Error-Code` names the kind: " +
-		"`invalid`, `not_found`, `conflict`, `denied`, `unavailable`, `not_leader` or `internal`.\n" +
 		"- **Web pages** of another origin can neither read nor write, unless you [trust that origin](trust.md#web-pages).\n" +
 		"- **A slash in a job's id** may be plain or `%2F`. It must be `%2F` where the id ends like a route, as `team/summary` does.\n" +
 		"- **Stopping an unknown job**, or forcing an unknown or living member to leave, succeeds; with `?strict=true` it is an error.\n" +

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"go/token"
 	"go/types"
-	"slices"
 	"strings"
 )
 
@@ -117,19 +116,13 @@ func declareResources(all map[string]declaration) {
 	}
 }
 
-// paged holds the list endpoints that support a prefix, a filter and pagination.
-var paged = strings.Fields(`/v1/jobs /v1/jobs/statuses /v1/allocations /v1/evaluations /v1/deployments /v1/nodes /v1/node/pools /v1/namespaces /v1/quotas
-	/v1/network/policies /v1/vars /v1/volumes /v1/plugins /v1/scaling/policies /v1/acl/policies /v1/acl/roles /v1/acl/tokens
-	/v1/acl/auth-methods /v1/acl/binding-rules`)
-
 // declare adds hand-written details to an operation, such as "GET /v1/jobs", that cannot be inferred from its handler's source.
 func (s *source) declare(h *handler, operation string) (err error) {
 	d := declarations()[operation]
 	if d.inner != "" {
 		*h = *s.read(s.bodies["(*Server)."+d.inner])
 	}
-	path, isRead := strings.CutPrefix(operation, "GET ")
-	h.paged, h.nullable, h.rawBody = isRead && slices.Contains(paged, path), d.nullable, d.rawBody
+	h.nullable, h.rawBody = d.nullable, d.rawBody
 	for name := range strings.FieldsSeq(d.flags) {
 		h.parameters[name] = "boolean"
 	}

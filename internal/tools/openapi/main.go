@@ -13,6 +13,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"go/types"
 	"maps"
 	"net/http"
 	"os"
@@ -42,7 +43,7 @@ func main() {
 	}
 }
 
-const introduction = "Every agent serves every route. POST does the same as PUT. Fields of a request may be left out, and answers may gain fields. " +
+const introduction = "Every agent serves every route. POST does the same as PUT. Fields of a request may be left out, and answers may gain fields and values. " +
 	"Times and durations that are integers count nanoseconds. The manual's page on permissions lists what each route needs."
 
 // describe returns the whole description.
@@ -51,11 +52,15 @@ func describe() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &description{source: src, schemas: &schemas{named: object{}}}
+	job, err := src.eval("model.Job")
+	if err != nil {
+		return nil, err
+	}
+	d := &description{source: src, schemas: &schemas{named: object{}, origins: map[string]string{}, model: job.(*types.Named).Obj().Pkg().Scope()}}
 	paths := object{}
 	for _, r := range httpapi.New(httpapi.Config{}).Routes() {
 		item := object{}
-		for method := range r.Methods {
+		for _, method := range describedMethods(r) {
 			if item[strings.ToLower(method)], err = d.operation(r, method); err != nil {
 				return nil, fmt.Errorf("%s %s: %w", method, r.Path, err)
 			}
@@ -65,6 +70,7 @@ func describe() ([]byte, error) {
 		}
 		paths[strings.ReplaceAll(r.Path, "...}", "}")] = item
 	}
+	d.schemas.makeOptional(d.requests, map[string]bool{})
 	var out bytes.Buffer
 	err = write(&out, "", object{
 		"openapi": "3.1.0",
@@ -75,7 +81,10 @@ func describe() ([]byte, error) {
 		"paths":    paths,
 		"components": object{
 			"schemas": d.schemas.named, "parameters": sharedParameters(), "responses": object{"Error": errorResponse},
-			"headers": object{"Index": object{"description": "The index of the last change, for a blocking query.", "schema": object{"type": "integer"}}},
+			"headers": object{
+				"Index":     object{"description": "The index of the last change, for a blocking query.", "schema": object{"type": "integer"}},
+				"NextToken": object{"description": "The next_token of the next page, if there is one.", "schema": object{"type": "string"}},
+			},
 			"securitySchemes": object{
 				"token":  object{"type": "apiKey", "in": "header", "name": "X-Nomad-Token", "description": "The secret of a token, if access control is on."},
 				"bearer": object{"type": "http", "scheme": "bearer", "description": "The same secret."},
@@ -83,6 +92,11 @@ func describe() ([]byte, error) {
 		},
 	})
 	return append(out.Bytes(), '\n'), err
+}
+
+// describedMethods leaves out POST, which does the same as PUT, so that a generated client has each call once.
+func describedMethods(r httpapi.Route) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Methods)), func(method string) bool { return method == http.MethodPost })
 }
 
 // write puts each operation and each schema on a line of its own, which keeps the file small and its changes readable.
@@ -109,7 +123,7 @@ func write(out *bytes.Buffer, indent string, v any) error {
 var errorResponse = object{
 	"description": "An error: 400 invalid, 403 denied, 404 not found, 409 conflict, 413 too large, " +
 		"429 too many requests, 501 not supported, and 500 for the rest. " +
-		"Some routes answer 500 for invalid and conflicting writes too, so go by the header.",
+		"Some routes of Nomad answer 500 for invalid and conflicting writes too, so go by the header.",
 	"headers": object{api.CodeHeader: object{"schema": object{
 		"type": "string", "enum": []string{"invalid", "not_found", "conflict", "denied", "unavailable", "not_leader", "internal"},
 	}}},
@@ -149,6 +163,8 @@ func operationID(method, path string) string {
 type description struct {
 	*source
 	schemas *schemas
+	// requests has the schemas of all bodies.
+	requests []object
 }
 
 func (d *description) operation(r httpapi.Route, method string) (object, error) {
@@ -156,16 +172,19 @@ func (d *description) operation(r httpapi.Route, method string) (object, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := d.declare(h, strings.Replace(method, http.MethodPost, http.MethodPut, 1)+" "+r.Path); err != nil {
+	if err := d.declare(h, method+" "+r.Path); err != nil {
 		return nil, err
 	}
+	h.paged = method == http.MethodGet && (r.Paging == httpapi.PagedByServers || r.Paging == httpapi.PagedHere && slices.ContainsFunc(h.answers, isList))
 	tag, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(r.Path, "/v1"), "/"), "/")
 	op := object{"operationId": operationID(method, r.Path), "summary": r.Doc, "tags": []string{tag}, "parameters": parameters(h, method)}
 	if h.body != nil && method != http.MethodGet {
-		op["requestBody"] = object{"content": object{"application/json": object{"schema": d.schemas.of(h.body)}}}
+		schema := d.schemas.of(h.body)
+		d.requests = append(d.requests, schema)
+		op["requestBody"] = object{"required": h.needsBody, "content": object{"application/json": object{"schema": schema}}}
 	}
 	if h.rawBody != "" {
-		op["requestBody"] = object{"content": object{h.rawBody: object{}}}
+		op["requestBody"] = object{"required": true, "content": object{h.rawBody: object{}}}
 	}
 	responses := object{"default": ref("responses", "Error")}
 	ok := object{"description": "Success."}
@@ -185,11 +204,20 @@ func (d *description) operation(r httpapi.Route, method string) (object, error) 
 		responses["409"] = object{"description": "The present variable, which cas or a lock has kept.",
 			"content": object{"application/json": object{"schema": ref("schemas", "Variable")}}}
 	}
+	headers := object{}
 	if h.blocks {
-		ok["headers"] = object{"X-Nomad-Index": ref("headers", "Index")}
+		headers["X-Nomad-Index"], ok["headers"] = ref("headers", "Index"), headers
+	}
+	if h.paged {
+		headers["X-Nomad-NextToken"], ok["headers"] = ref("headers", "NextToken"), headers
 	}
 	op["responses"] = responses
 	return op, nil
+}
+
+func isList(t types.Type) bool {
+	_, is := t.Underlying().(*types.Slice)
+	return is && !isRaw(t)
 }
 
 func ref(kind, name string) object { return object{"$ref": "#/components/" + kind + "/" + name} }
@@ -215,26 +243,24 @@ const (
 	sharedByReads = 6
 )
 
+// parameterSuffix is for generators, which give a shared parameter a type of its name, beside those of the schemas.
+const parameterSuffix = "_parameter"
+
 func sharedParameters() object {
 	out := object{}
 	for _, p := range shared {
-		out[p[0]] = object{"name": p[0], "in": "query", "description": p[2], "schema": object{"type": p[1]}}
+		out[p[0]+parameterSuffix] = object{"name": p[0], "in": "query", "description": p[2], "schema": object{"type": p[1]}}
 	}
 	return out
 }
 
 func parameters(h *handler, method string) []object {
-	applicable := shared[:sharedByAll]
-	if h.paged {
-		applicable = shared
-	} else if h.blocks && method == http.MethodGet {
-		applicable = shared[:sharedByReads]
-	}
 	var out []object
 	own := maps.Clone(h.parameters)
 	for i, p := range shared {
-		if i < len(applicable) || own[p[0]] != "" {
-			out = append(out, ref("parameters", p[0]))
+		applies := i < sharedByAll || i < sharedByReads && h.blocks && method == http.MethodGet || i >= sharedByReads && h.paged
+		if applies || own[p[0]] != "" {
+			out = append(out, ref("parameters", p[0]+parameterSuffix))
 		}
 		delete(own, p[0])
 	}

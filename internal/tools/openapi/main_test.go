@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -32,11 +31,10 @@ func TestEveryRouteIsDescribedAndNothingElse(t *testing.T) {
 		t.Fatal(err)
 	}
 	unused := declarations()
-	lists := slices.Clone(paged)
 	for _, r := range httpapi.New(httpapi.Config{}).Routes() {
 		path := strings.ReplaceAll(r.Path, "...", "")
 		item := doc.Paths[path]
-		for method := range r.Methods {
+		for _, method := range describedMethods(r) {
 			if item[strings.ToLower(method)] == nil {
 				t.Errorf("%s %s is not described", method, path)
 			}
@@ -47,9 +45,8 @@ func TestEveryRouteIsDescribedAndNothingElse(t *testing.T) {
 		if len(item) == 0 {
 			delete(doc.Paths, path)
 		}
-		lists = slices.DeleteFunc(lists, func(list string) bool { return list == path })
 	}
-	if len(doc.Paths)+len(unused)+len(lists) > 0 {
-		t.Errorf("these are of no route: %s, %v, %v", doc.Paths, unused, lists)
+	if len(doc.Paths)+len(unused) > 0 {
+		t.Errorf("these are of no route: %s, %v", doc.Paths, unused)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"go/types"
 	"maps"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,6 +15,9 @@ import (
 // schemas turns Go types into the JSON schemas of what encoding/json makes of them.
 type schemas struct {
 	named object
+	// origins has the type of each name, and model is the scope of that package.
+	origins map[string]string
+	model   *types.Scope
 }
 
 // ownEncodings has the types with a MarshalJSON method.
@@ -86,9 +90,7 @@ func (s *schemas) of(t types.Type) object {
 	case *types.Map:
 		return object{"type": "object", "additionalProperties": s.member(t.Elem())}
 	case *types.Struct:
-		properties := object{}
-		s.addFields(properties, t)
-		return object{"type": "object", "properties": properties}
+		return s.ofStruct("", t)
 	case *types.Basic:
 		return ofBasic(t)
 	}
@@ -107,39 +109,95 @@ func (s *schemas) ofNamed(t *types.Named) object {
 		panic(name + " has a MarshalJSON method: add it to ownEncodings")
 	case hasMethod(t, "MarshalText"):
 		return object{"type": "string"}
+	case valuesOfType(t) != nil:
+		return object{"type": "string", "enum": valuesOfType(t)}
 	case !isStruct || t.TypeArgs().Len() > 0:
 		return s.of(t.Underlying())
 	}
-	name = strings.TrimPrefix(name, "model.")
-	if s.named[name] == nil {
-		s.named[name] = object{} // placeholder, in case the type is recursive
-		s.named[name] = s.of(t.Underlying())
+	public := schemaName(t)
+	switch origin := s.origins[public]; origin {
+	case name:
+	case "":
+		s.origins[public] = name // first, in case the type is recursive
+		s.named[public] = s.ofStruct(name, t.Underlying().(*types.Struct))
+	default:
+		panic(name + " and " + origin + " are both " + public + ": add one to ownNames")
 	}
-	return ref("schemas", name)
+	return ref("schemas", public)
 }
 
-// addFields adds the fields of a struct. Direct fields shadow those of embedded structs.
-func (s *schemas) addFields(properties object, t *types.Struct) {
-	own := object{}
+// property is a field of an object. isAlways is set if every answer has it.
+type property struct {
+	schema   object
+	isAlways bool
+}
+
+func (s *schemas) ofStruct(name string, t *types.Struct) object {
+	properties, required := object{}, []string{}
+	for field, p := range s.fields(name, t) {
+		properties[field] = p.schema
+		if p.isAlways {
+			required = append(required, field)
+		}
+	}
+	schema := object{"type": "object", "properties": properties}
+	if len(required) > 0 {
+		schema["required"] = slices.Sorted(slices.Values(required))
+	}
+	return schema
+}
+
+// fields returns those of a struct. Direct fields shadow those of embedded structs.
+func (s *schemas) fields(owner string, t *types.Struct) map[string]property {
+	all, own := map[string]property{}, map[string]property{}
 	for i := range t.NumFields() {
 		f := t.Field(i)
-		name, _, _ := strings.Cut(reflect.StructTag(t.Tag(i)).Get("json"), ",")
+		name, options, _ := strings.Cut(reflect.StructTag(t.Tag(i)).Get("json"), ",")
 		inner := f.Type()
-		if pointer, ok := inner.(*types.Pointer); ok {
+		pointer, isPointer := inner.(*types.Pointer)
+		if isPointer {
 			inner = pointer.Elem()
 		}
 		embedded, _ := inner.Underlying().(*types.Struct)
 		switch {
 		case name == "-":
 		case f.Embedded() && name == "" && embedded != nil:
-			s.addFields(properties, embedded)
+			for field, p := range s.fields(shortName(inner), embedded) {
+				all[field] = property{p.schema, p.isAlways && !isPointer}
+			}
 		case name == "" && f.Name() == "Job" && isRaw(f.Type()): // handlers decode it later, with warnings
-			own["Job"] = ref("schemas", "Job")
+			own["Job"] = property{schema: ref("schemas", "Job")}
 		case f.Exported():
-			own[cmp.Or(name, f.Name())] = s.member(f.Type())
+			schema := s.member(f.Type())
+			if values := s.valuesOfField(owner, f.Name()); values != nil {
+				schema["enum"] = values
+			}
+			own[cmp.Or(name, f.Name())] = property{schema, !strings.Contains(options, "omit")}
 		}
 	}
-	maps.Copy(properties, own)
+	maps.Copy(all, own)
+	return all
+}
+
+// makeOptional takes required out of a request's schema and of all that it refers to, because a request may leave any field out.
+func (s *schemas) makeOptional(schema any, seen map[string]bool) {
+	switch schema := schema.(type) {
+	case []object:
+		for _, inner := range schema {
+			s.makeOptional(inner, seen)
+		}
+	case object:
+		if target, isRef := schema["$ref"].(string); isRef && !seen[target] {
+			seen[target] = true
+			s.makeOptional(s.named[path.Base(target)], seen)
+		}
+		if _, isList := schema["required"].([]string); isList {
+			delete(schema, "required")
+		}
+		for _, inner := range schema {
+			s.makeOptional(inner, seen)
+		}
+	}
 }
 
 func ofBasic(t *types.Basic) object {

@@ -17,6 +17,8 @@ import (
 	"golang.org/x/tools/go/packages"
 
 	"github.com/steppe-project/steppe/agent/httpapi"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 )
 
 // source holds the parsed and type-checked source of package httpapi.
@@ -31,6 +33,7 @@ type source struct {
 type handler struct {
 	parameters map[string]string // query parameters, with their JSON types
 	body       types.Type
+	needsBody  bool
 	rawBody    string // the media type of a body that is not JSON
 	answers    []types.Type
 	nullable   bool // the answer may be null
@@ -45,14 +48,17 @@ type handler struct {
 
 func loadSource() (*source, error) {
 	mode := packages.NeedName | packages.NeedImports | packages.NeedSyntax | packages.NeedTypes | packages.NeedTypesInfo
-	loaded, err := packages.Load(&packages.Config{Mode: mode}, reflect.TypeFor[httpapi.Route]().PkgPath())
+	// The model is loaded too, for the constants that the handlers do not use.
+	handlers := reflect.TypeFor[httpapi.Route]().PkgPath()
+	loaded, err := packages.Load(&packages.Config{Mode: mode}, handlers, reflect.TypeFor[model.Job]().PkgPath()+"/...")
 	if err != nil {
 		return nil, err
 	}
-	if len(loaded[0].Errors) > 0 {
-		return nil, loaded[0].Errors[0]
+	own := seq.Find(slices.Values(loaded), func(p *packages.Package) bool { return p.PkgPath == handlers })
+	if len(own.Errors) > 0 {
+		return nil, own.Errors[0]
 	}
-	s := &source{Package: loaded[0], bodies: map[string]*ast.BlockStmt{}, declared: map[types.Object]*ast.BlockStmt{}}
+	s := &source{Package: own, bodies: map[string]*ast.BlockStmt{}, declared: map[types.Object]*ast.BlockStmt{}}
 	for _, file := range s.Syntax {
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
@@ -146,7 +152,7 @@ func (s *source) readRequest(h *handler, body *ast.BlockStmt, seen map[*ast.Bloc
 			}
 		case name == "body" || name == "bodyWithin":
 			h.body = s.TypesInfo.TypeOf(call.Args[0])
-			h.unclearBody = isUnclear(h.body)
+			h.unclearBody, h.needsBody = isUnclear(h.body), types.ExprString(call.Args[1]) == "false"
 		case name == "rawBody":
 			h.unclearBody = true
 		case name == "meta" || name == "listMeta":

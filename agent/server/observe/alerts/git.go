@@ -1,7 +1,9 @@
 package alerts
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,8 +41,7 @@ func (p *pass) source(key string) report {
 		add(alert.CommitHeld, fmt.Sprintf("commit %.7s waits for a person, because %s", s.Main.Commit, s.Main.Reason), 0)
 	}
 	if s.Files != nil && len(s.Files.Drift) > 0 {
-		cause := fmt.Sprintf("the cluster differs from commit %.7s: %s", s.Main.Deployed, strings.Join(s.Files.DriftLines(), "; "))
-		rep.findings = append(rep.findings, finding{kind: alert.Drift, severity: alert.Warning, cause: cause, next: status})
+		rep.findings = append(rep.findings, finding{kind: alert.Drift, severity: alert.Warning, cause: driftOf(s), next: status})
 	}
 	if err := identity.CheckAuthor(p.snap, s); err != nil { // this does not pass by itself
 		add(alert.RepositoryDown, err.Error(), 0)
@@ -48,4 +49,19 @@ func (p *pass) source(key string) report {
 		add(alert.RepositoryDown, s.Repository+": "+s.Problem, unreadableAfter)
 	}
 	return rep
+}
+
+// driftOf names the newest differences, and counts those for which an alert has no room.
+func driftOf(s *repos.Source) string {
+	const room = alert.MaxText - len("; and 10000 more")
+	newest := slices.SortedStableFunc(slices.Values(s.Files.Drift), func(a, b repos.Difference) int { return cmp.Compare(b.Time, a.Time) })
+	text := alert.Line(fmt.Sprintf("the cluster differs from commit %.7s: %s", s.Main.Deployed, newest[0]), room)
+	left := newest[1:]
+	for ; len(left) > 0 && len(text+"; "+left[0].String()) <= room; left = left[1:] {
+		text += "; " + left[0].String()
+	}
+	if more := len(left) + s.Files.MoreDrift; more > 0 {
+		text += fmt.Sprintf("; and %d more", more)
+	}
+	return text
 }

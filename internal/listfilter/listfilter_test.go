@@ -1,10 +1,8 @@
-package query
+package listfilter
 
 import (
 	"strings"
 	"testing"
-
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
 func TestFilterCost(t *testing.T) {
@@ -16,7 +14,7 @@ func TestFilterCost(t *testing.T) {
 		`ID matches "` + large + large + `"`:                                             "is too large",
 		`ID matches "` + large + `" or not Name not matches "` + large + `"`:             "too large together",
 	} {
-		_, err := filterFor(&msg.QueryOptions{Filter: filter})
+		_, err := New(filter)
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%.80s: got %v, want %q", filter, err, want)
 		}

@@ -1,4 +1,5 @@
-package query
+// Package listfilter evaluates the filter expression of a list, within limits on what that may cost.
+package listfilter
 
 import (
 	"errors"
@@ -9,13 +10,12 @@ import (
 	"github.com/hashicorp/go-bexpr"
 	"github.com/hashicorp/go-bexpr/grammar"
 
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
 const (
-	// maxFilterBytes bounds the length of a filter expression. Real ones are a few dozen bytes long.
-	maxFilterBytes = 16 << 10
+	// MaxBytes bounds the length of a filter expression. Real ones are a few dozen bytes long.
+	MaxBytes = 16 << 10
 	// maxFilterSteps bounds the work of parsing a filter: nested parentheses make
 	// the parser's work grow exponentially.
 	maxFilterSteps = 100_000
@@ -23,22 +23,44 @@ const (
 	maxFilterTime = 15 * time.Second
 )
 
-// filterFor compiles the request's filter; nil for none.
-func filterFor(o *msg.QueryOptions) (*bexpr.Evaluator, error) {
-	if o.Filter == "" {
+// Filter selects the rows of one list. A nil Filter selects all.
+type Filter struct {
+	evaluator *bexpr.Evaluator
+	deadline  time.Time
+}
+
+// New compiles an expression. It returns nil for an empty one.
+func New(expression string) (*Filter, error) {
+	if expression == "" {
 		return nil, nil
 	}
-	if len(o.Filter) > maxFilterBytes {
-		return nil, model.Errorf(model.CodeInvalid, "failed to read filter expression: longer than %d bytes", maxFilterBytes)
+	if len(expression) > MaxBytes {
+		return nil, model.Errorf(model.CodeInvalid, "failed to read filter expression: longer than %d bytes", MaxBytes)
 	}
-	f, err := bexpr.CreateEvaluator(o.Filter, bexpr.WithMaxExpressions(maxFilterSteps))
+	evaluator, err := bexpr.CreateEvaluator(expression, bexpr.WithMaxExpressions(maxFilterSteps))
 	if err == nil {
-		err = checkFilterCost(o.Filter)
+		err = checkFilterCost(expression)
 	}
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "failed to read filter expression: %w", err)
 	}
-	return f, nil
+	return &Filter{evaluator, time.Now().Add(maxFilterTime)}, nil
+}
+
+// Matches reports whether the expression selects a row.
+func (f *Filter) Matches(row any) (bool, error) {
+	if f == nil {
+		return true, nil
+	}
+	if time.Now().After(f.deadline) {
+		return false, model.Errorf(model.CodeInvalid, "the filter takes longer than %s: make it simpler, or narrow the list with prefix or namespace",
+			maxFilterTime)
+	}
+	matches, err := f.evaluator.Evaluate(row)
+	if err != nil {
+		return false, model.Errorf(model.CodeInvalid, "failed to read result page: %w", err)
+	}
+	return matches, nil
 }
 
 // checkFilterCost refuses a filter that would be too expensive to evaluate on even one row. It parses the text

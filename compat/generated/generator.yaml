@@ -1,0 +1,5 @@
+package: main
+output: client_gen.go
+generate:
+  models: true
+  client: true
