@@ -63,6 +63,8 @@ func CheckOpened(job *model.Job) error {
 type Value struct {
 	// Name is the text's key, if it is in a map.
 	Name, Text string
+	// Program is what runs the text, if that has its arguments.
+	Program string
 	// IsSecret is set for a Secret, and IsVariable for a variable of a task.
 	IsSecret, IsVariable bool
 }
@@ -135,6 +137,7 @@ func replaceTexts(v reflect.Value, like Value, replace Replacer) (err error) {
 			if like.Name = key.String(); !like.IsSecret && identifies(like.Name) {
 				continue
 			}
+			like.Program = programOf(v, like.Name)
 			if element, err = replacedCopy(element, like, replace); err != nil {
 				return fmt.Errorf("%s: %w", like.Name, err)
 			}
@@ -143,11 +146,24 @@ func replaceTexts(v reflect.Value, like Value, replace Replacer) (err error) {
 	case reflect.Struct:
 		for field, inner := range v.Fields() {
 			if err == nil && (slices.Contains(freeTexts, field.Name) || field.IsExported() && holdsStructs(field.Type)) {
-				err = replaceTexts(inner, Value{IsVariable: field.Name == "Env"}, replace)
+				err = replaceTexts(inner, Value{IsVariable: field.Name == "Env", Program: programOf(v, field.Name)}, replace)
 			}
 		}
 	}
 	return err
+}
+
+// programOf returns the command beside a part of a map or struct, if that part has its arguments.
+func programOf(whole reflect.Value, part string) string {
+	if whole.Kind() == reflect.Struct && part == "Args" {
+		return fmt.Sprint(whole.FieldByName("Command"))
+	}
+	if whole.Kind() == reflect.Map && part == "args" {
+		config, _ := whole.Interface().(map[string]any)
+		command, _ := config["command"].(string)
+		return command
+	}
+	return ""
 }
 
 // replacedCopy is replaceTexts for a value that cannot be changed in its place.

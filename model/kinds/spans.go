@@ -25,6 +25,14 @@ func (v Value) ReplaceSecrets(known []string, replace func(secret string) string
 		return ReplaceSpans(v.Text, []apps.Span{{End: len(v.Text)}}, replace)
 	}
 	spans := apps.SecretParts(v.Name, v.Text)
+	if v.Program != "" { // some options are known only by their program
+		lead := v.Program + apps.WordBreak
+		for _, s := range apps.SecretParts("", lead+v.Text) {
+			if s.Start >= len(lead) {
+				spans = append(spans, apps.Span{Start: s.Start - len(lead), End: s.End - len(lead)})
+			}
+		}
+	}
 	for _, value := range known {
 		if len(value) >= ShortestKnown {
 			spans = append(spans, Copies(v.Text, value)...)
