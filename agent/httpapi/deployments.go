@@ -23,7 +23,7 @@ func (s *Server) deploymentRoutes() []Route {
 		get("/v1/scaling/policies", "List scaling policies: all, or those of a job, or of a type.", s.listScalingPolicies).
 			paged().ofNamespace(isErrorIfStrict),
 		get("/v1/scaling/policy/{id}", "Read a scaling policy.", s.getScalingPolicy),
-		get("/v1/job/{id}/deployments", "List a job's deployments.", s.jobDeployments),
+		get("/v1/job/{id}/deployments", "List a job's deployments.", s.jobDeployments).ofNamespace(isErrorIfStrict),
 		get("/v1/job/{id}/deployment", "Read a job's newest deployment.", s.newestDeployment),
 		write("/v1/job/{id}/revert", "Take a job back to an older version.", s.revertJob),
 		write("/v1/job/{id}/stable", "Mark a job's version as stable or not stable.", s.setJobStable),

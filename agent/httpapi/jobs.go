@@ -35,10 +35,10 @@ func (s *Server) jobRoutes() []Route {
 			with(http.MethodDelete, s.deregisterJob).faults(http.StatusInternalServerError),
 		get("/v1/job/{id}/versions", "List a job's versions, newest first. "+
 			"With `diffs`, each is compared with the previous one, or with `diff_version` or `diff_tag`.", s.jobVersions),
-		get("/v1/job/{id}/allocations", "List a job's allocations.", s.jobAllocs).paged(),
+		get("/v1/job/{id}/allocations", "List a job's allocations.", s.jobAllocs).paged().ofNamespace(isErrorIfStrict),
 		get("/v1/job/{id}/actions", "List the actions of a job's tasks.", s.jobActions),
 		stream("/v1/job/{id}/action", "Run the `action` of a `task` in the allocation `allocID`, by websocket, as exec does.", s.jobAction),
-		get("/v1/job/{id}/evaluations", "List a job's evaluations.", s.jobEvals).paged(),
+		get("/v1/job/{id}/evaluations", "List a job's evaluations.", s.jobEvals).paged().ofNamespace(isErrorIfStrict),
 		get("/v1/job/{id}/summary", "Count a job's allocations by group and state.", s.jobSummary),
 		get("/v1/standing/job/{id}", "Read a job's status as the command line shows it: a Word, and the Cause if something went wrong.", s.jobStanding),
 		get("/v1/job/{id}/submission", "Read the text a job version came from.", s.jobSubmission),

@@ -26,7 +26,7 @@ func (s *Server) serviceRoutes() []Route {
 			with(http.MethodPut, none).with(http.MethodDelete, s.deleteRegistration).needs(rpc.Public),
 		get("/v1/job/{id}/services", "List a job's ready service instances.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{JobID: q.r.PathValue("id")})
-		}).paged(),
+		}).paged().ofNamespace(isErrorIfStrict),
 		get("/v1/allocation/{id}/services", "List an allocation's ready service instances.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{AllocID: q.r.PathValue("id")})
 		}).paged(),

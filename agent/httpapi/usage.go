@@ -13,7 +13,8 @@ func (s *Server) usageRoutes() []Route {
 		get("/v1/usage/groups",
 			"List what task groups use, with a history of `since` in at most `points` values; `job` selects, and adds instances and advice. "+
 				"With `app`, it may also name an app.", s.groupUsage).ofNamespace(isError),
-		get("/v1/usage/namespaces", "List what namespaces have reserved and used, with a history of `since` in at most `points` values.", s.namespaceUsage),
+		get("/v1/usage/namespaces", "List what namespaces have reserved and used, with a history of `since` in at most `points` values.", s.namespaceUsage).
+			ofNamespace(isError),
 		get("/v1/usage/routes", "List the requests, errors and latency of routes and their sums by group, "+
 			"with a history of `since` in at most `points` values; `job` selects.", s.routeUsage).ofNamespace(isError),
 		get("/v1/usage/nodes", "List what nodes use, with a history of `since` in at most `points` values; `node` selects. "+

@@ -265,3 +265,29 @@ func TestTheFilesOfDeletedObjectsAreForgotten(t *testing.T) {
 		}
 	})
 }
+
+func TestAdoptedManifestsLeaveTheirOldSet(t *testing.T) {
+	withProjects(t, func(t *testing.T, m *metered) {
+		const kept = "{apiVersion: v1, kind: ConfigMap, metadata: {name: kept}, data: {a: b}}\n"
+		writeFile(t, "old/kept.yaml", kept)
+		for _, name := range []string{"api.yaml", "secret.yaml"} {
+			writeFile(t, "old/"+name, strings.ReplaceAll(readFile(t, "home/shop/"+name), "namespace: shop", "namespace: default"))
+		}
+		m.exits(0, "steppe apply old")
+		m.exits(0, "steppe export new")
+		m.exits(0, "steppe apply new")
+		m.exits(0, "steppe plan -prune new")
+
+		writeFile(t, "rest/other.yaml", strings.Replace(kept, "kept", "other", 1))
+		m.exits(0, "steppe apply -prune -set old rest")
+		m.exits(0, "steppe plan -prune new")
+
+		if err := os.Remove("new/default/api.yaml"); err != nil {
+			t.Fatal(err)
+		}
+		m.exits(0, "steppe apply -prune new")
+		if jobs := m.jobIDs(); len(jobs) > 0 {
+			t.Errorf("%v are left", jobs)
+		}
+	})
+}

@@ -127,6 +127,9 @@ func showSource(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	if driftNote(s) != "" {
 		o.Print("\nDiffers from the commit:\n  %s", strings.Join(seq.Map(s.Files.DriftLines(), base.Clean), "\n  "))
 		o.Say("Change the files to match, or take these back with steppe git sync %s", s.App)
+		if !s.Files.Heal {
+			o.Say("That leaves the settings of apps without an app block: write one, or take them back by command.")
+		}
 	}
 	switch b.Status {
 	case repos.Failed:

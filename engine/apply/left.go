@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // leftJobs adds the steps for jobs that an earlier apply of this set created, and that are no longer in the files.
@@ -44,6 +45,9 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 		if !member || b.isOfBlock(j) || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
 			continue
 		}
+		if s.isTakenOver(ctx, j) {
+			continue
+		}
 		if s.place == nil || slices.Contains(s.place.files, keyOf(j.Namespace, j.ID)) {
 			s.leftJob(j)
 		} else if err := s.leftOfProject(ctx, b, j); err != nil {
@@ -51,6 +55,22 @@ func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 		}
 	}
 	return nil
+}
+
+// isTakenOver reports whether a job's Kubernetes workload has gone to another set. The job keeps its label then, since a new one
+// would replace its instances.
+func (s *Set) isTakenOver(ctx context.Context, j *model.JobListStub) bool {
+	if s.place != nil { // a Compose project has none
+		return false
+	}
+	list, err := s.objects.list(ctx, j.Namespace)
+	if err != nil { // a token that may not read them has not applied any
+		return false
+	}
+	return slices.ContainsFunc(list.Objects, func(o api.StoredObject) bool {
+		key := keyOf(j.Namespace, kube.RecordPath(o.Kind, o.Name))
+		return o.Job == j.ID && s.listed[key] == "" && s.readOtherLists(ctx) == nil && s.elsewhere[key] != ""
+	})
 }
 
 // isOfBlock reports whether a job comes from a block, although it has the label of the converted files.

@@ -83,7 +83,7 @@ func (s *Set) unwanted(ctx context.Context) ([]string, error) {
 	return seq.Select(gone, func(key string) bool { return s.elsewhere[key] == "" }), err
 }
 
-// leftToOthers names the Kubernetes objects that a set block has adopted and no longer has. They stay with the set that made them.
+// leftToOthers names the Kubernetes objects that a set block no longer has, and that stay because other files have them too.
 func (s *Set) leftToOthers() {
 	if s.bundle.set == nil {
 		return

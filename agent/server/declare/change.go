@@ -33,6 +33,8 @@ type change struct {
 	forget   []kinds.Key
 	encoded  []fsm.Step
 	result   kinds.Result
+	// adopted is for unlistAdopted.
+	adopted []string
 }
 
 // declaration is one block.

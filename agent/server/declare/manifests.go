@@ -136,7 +136,7 @@ func (c *change) recordManifests(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return c.unlistAdopted(ctx)
 }
 
 // hasChanged reports whether the change has written an object of its fork, or its values.
@@ -175,6 +175,9 @@ func (c *change) recordManifestFile(ctx context.Context, sources []*kinds.Source
 		record := &kinds.Record{Key: source.Key, File: source.Path, Sealed: slices.Sorted(maps.Values(s.used))}
 		if c.mayApplySet() {
 			record.Set = c.Set
+		}
+		if existed && had.Set != record.Set && record.Set != (kinds.Key{}) {
+			c.noteAdopted(o.Key)
 		}
 		records = append(records, record)
 	}

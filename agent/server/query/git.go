@@ -28,6 +28,9 @@ func (q *Queries) gitList(ctx context.Context, r *msg.StatusRequest) (*msg.GitLi
 // sourceView returns a source as the API shows it.
 func sourceView(snap *state.Snapshot, stored *repos.Source) *repos.Source {
 	s := stored.Copy()
+	if s.Watch && snap.SchedulerConfig().RestoreHold {
+		s.Problem = "the repository is not read now: " + snap.HoldText()
+	}
 	for _, b := range seq.Select(s.Branches(), func(b *repos.Branch) bool { return b.Status == repos.Deployed && s.Files == nil }) {
 		b.Reason = sinceDeploy(snap, s, b)
 	}

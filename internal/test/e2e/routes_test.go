@@ -115,6 +115,7 @@ func (d *described) checkList(r httpapi.Route) {
 
 func (d *described) checkNamespace(r httpapi.Route, target string, whole reply) {
 	inNomad := strings.Fields(`/v1/jobs /v1/jobs/statuses /v1/allocations /v1/evaluations /v1/deployments /v1/scaling/policies /v1/services
+		/v1/job/{id}/allocations /v1/job/{id}/evaluations /v1/job/{id}/deployments /v1/job/{id}/services
 		/v1/service/{name} /v1/vars /v1/volumes /v1/objects`) // the last is read before its namespace is applied
 	unknown := d.send("GET", target+"namespace=nope", "")
 	if !r.ListsNamespace() {

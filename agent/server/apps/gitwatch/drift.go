@@ -100,14 +100,15 @@ func (f *follower) differences(plan *api.ApplyResult, s *repos.Source) (found []
 	for _, m := range plan.Problems[:min(len(plan.Problems), 1)] {
 		found = append(found, repos.Difference{Object: "the commit", Fields: "it is refused now: " + alert.Line(m.String(), maxLogLine)})
 	}
+	known := slices.Concat(s.Files.Drift, f.found)
 	for _, step := range plan.Steps {
 		fields := fieldsOf(step)
 		if fields == "" {
 			continue
 		}
 		d, o := repos.Difference{Object: step.Object(), Fields: alert.Line(fields, maxLogLine)}, f.origins[step.Key()]
-		if i := slices.IndexFunc(s.Files.Drift, func(known repos.Difference) bool { return known.Object == d.Object }); i >= 0 {
-			d.Author, d.Time = s.Files.Drift[i].Author, s.Files.Drift[i].Time
+		if i := slices.IndexFunc(known, func(known repos.Difference) bool { return known.Object == d.Object }); i >= 0 {
+			d.Author, d.Time = known[i].Author, known[i].Time
 		}
 		if o.Author != "" || d.Time == 0 {
 			d.Author, d.Time = o.Author, o.Time
@@ -115,6 +116,7 @@ func (f *follower) differences(plan *api.ApplyResult, s *repos.Source) (found []
 		isPersons := d.Author != "" || step.Kind == kinds.KindNode // a node itself reports its labels
 		found, isByHand = append(found, d), isByHand || isPersons && d.Time > s.Main.SeenTime
 	}
+	f.found = found[:min(len(found), maxDifferences)]
 	if f.changedAt.IsZero() { // otherwise the plan may have missed the newest
 		clear(f.origins)
 	}

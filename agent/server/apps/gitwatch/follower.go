@@ -37,6 +37,8 @@ type follower struct {
 	// origins says who has last changed each object since that. changedAt is the time of the first change since the last comparison.
 	origins   map[kinds.Key]state.Origin
 	changedAt time.Time
+	// found has the differences of that comparison. One that outlasts a commit keeps its author.
+	found []repos.Difference
 }
 
 func (f *follower) commit() *checkout {
@@ -209,8 +211,11 @@ func noticeOf(s *repos.Source, r *kinds.Record, who *acl.Principal) string {
 		place += " of the operator's repository"
 	}
 	outcome := "The next commit takes this change back, unless it is made there too."
-	if s.Files.Heal {
+	switch {
+	case s.Files.Heal:
 		outcome = "This change is taken back within a minute: make it there."
+	case r.Key.Kind == kinds.KindCompose || r.Key.Kind == kinds.KindJob || r.Key.IsManifest():
+		outcome = "Make this change there too. A setting belongs into an app block, and is a difference until then."
 	}
 	return fmt.Sprintf("The %s belongs to %s. %s", r.Key, place, outcome)
 }

@@ -144,6 +144,8 @@ func (d *draft) pull(ctx context.Context, image string, fresh bool) (digest stri
 	ask := &msg.ImageInspectRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, Ref: image, Pull: true, Fresh: fresh}
 	out, err := msg.ImageInspect.Call(ctx, d.Caller, ask)
 	switch {
+	case err != nil && d.snap.Namespace(d.namespace) == nil:
+		return "", model.Errorf(model.CodeNotFound, "namespace %q not found", d.namespace)
 	case err != nil && time.Since(began) < patience:
 		return "", invalid("%s cannot be pulled: %v", image, err)
 	case err == nil && len(out.Images) > 0:

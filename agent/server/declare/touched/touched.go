@@ -70,6 +70,11 @@ func Keys(snap *state.Snapshot, c *state.Change) []kinds.Key {
 		if before == nil || after == nil || before.NodePool != after.NodePool || !maps.Equal(before.Meta, after.Meta) {
 			return one(kinds.KindNode, "", row.Name)
 		}
+	case *backup.Config:
+		before, after := state.Rows[backup.Config](c)
+		if before == nil || after == nil || before.Settings != after.Settings || before.CreateIndex != after.CreateIndex {
+			return one(kinds.KindBackup, "", "")
+		}
 	default:
 		return ofCluster(row)
 	}
@@ -100,8 +105,6 @@ func ofCluster(row any) []kinds.Key {
 		return one(kinds.KindScheduler, "", "")
 	case *routing.Settings:
 		return one(kinds.KindIngress, "", "")
-	case *backup.Config:
-		return one(kinds.KindBackup, "", "")
 	case *operation.RebootWindow:
 		return one(kinds.KindRebootWindow, "", "")
 	}
