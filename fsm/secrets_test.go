@@ -62,7 +62,7 @@ func TestAllSealedFieldsAreListed(t *testing.T) {
 	plain := []string{"alert.Receiver.URL", "model.CSIVolume.Secrets", "model.Setting.Secret", "routing.Progress.OrderURL"} // they speak of another field
 	plain = append(plain, "repos.ForkAccess.Secrets")                                                                       // only names
 	// These are the texts of users' files, which must stay as they are. The former keys open them.
-	plain = append(plain, "kinds.Record.Sealed", "kinds.Record.File")
+	plain = append(plain, "kinds.Record.Sealed", "kinds.Record.File", "kinds.Record.Texts", "kinds.Source.Sealed", "kinds.File.Secrets")
 	says, listed := regexp.MustCompile(`(?i)sealed|\bencrypted`), sealedFields()
 	top, _ := filepath.Glob("../model/*.go")
 	below, _ := filepath.Glob("../model/*/*.go")

@@ -83,7 +83,7 @@ func TestSyntaxErrorsNameTheirCause(t *testing.T) {
 		{"a: 1\n{{- if .Values.hunter2 }}\nb: 1\n", "helm template"},
 		{"a: 1\r\nb: 'hunter2\r\n", "f:2: found unexpected end of stream"},
 		{"\ufeffa:\r\n\tb: hunter2\r\n", "f:2: the line is indented with a tab"},
-		{"a: *absent\n", "unknown anchor 'absent'"},
+		{"a: *hunter2\n", "f:1: a value begins with *, and no anchor has its name"},
 		{"a: hunter2\n" + strings.Repeat("\n", maxValues), "split it"},
 	} {
 		_, err := Documents(Source{"f", []byte(c.text)})

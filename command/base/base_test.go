@@ -138,8 +138,8 @@ func TestExitCodes(t *testing.T) {
 	}{
 		{nil, ExitOK, ""},
 		{errors.New("broken"), ExitError, "Error: broken\n"},
-		{&Exit{ExitPlacement, ""}, ExitPlacement, ""},
-		{&Exit{ExitError, "said once"}, ExitError, "said once\n"},
+		{&Exit{Code: ExitPlacement}, ExitPlacement, ""},
+		{&Exit{Code: ExitError, Text: "said once"}, ExitError, "said once\n"},
 		{context.Canceled, ExitInterrupt, ""},
 		{model.Errorf(model.CodeNotFound, "no job"), ExitError, "Error: no job\n"},
 	} {

@@ -70,7 +70,7 @@ func TestFetchGivesTheFilesOfGit(t *testing.T) {
 		t.Fatalf("got %+v, %v, want two branches", refs, err)
 	}
 	c := checkout(t)
-	if got, err := r.Fetch(t.Context(), c); err != nil || got != (Commit{refs.Heads["fix/a"], "Subject"}) {
+	if got, err := r.Fetch(t.Context(), c); err != nil || got.ID != refs.Heads["fix/a"] || got.Subject != "Subject" || got.Author == "" {
 		t.Fatalf("got %+v, %v", got, err)
 	}
 	if out, err := exec.Command("git", "--git-dir", filepath.Join(dir, ".git"), "--work-tree", c.Into, "status", "-s").CombinedOutput(); err != nil ||

@@ -52,7 +52,7 @@ func applied(t *testing.T, files ...string) map[string]string {
 
 func TestFileByFile(t *testing.T) {
 	const service = "{kind: Service, metadata: {name: %s}, spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 80}]}}\n---\n"
-	odd := manifest("Job", "", "", `args: ["\x7f\x85 \U0001F600 <\\/ ${a}", "", "null", 010]`) + fmt.Sprintf(service, "b") + fmt.Sprintf(service, "a")
+	odd := workloadOf("Job", "", "", `args: ["\x7f\x85 \U0001F600 <\\/ ${a}", "", "null", 010]`) + fmt.Sprintf(service, "b") + fmt.Sprintf(service, "a")
 	for i, text := range []string{read(t, "testdata/pod.yaml"), read(t, "testdata/services.yaml"),
 		read(t, "testdata/batch.yaml"), read(t, "testdata/autoscaler.yaml"), odd} {
 		forward, backward := strings.SplitAfter(text, "\n---\n"), strings.SplitAfter(text, "\n---\n")
@@ -70,7 +70,7 @@ func TestFileByFile(t *testing.T) {
 }
 
 func TestEarlierWorkloadKeepsItsJob(t *testing.T) {
-	jobs := applied(t, manifest("Job", "", "", ""), manifest("Deployment", "", "", ""), manifest("Deployment", "", "", ""))
+	jobs := applied(t, workloadOf("Job", "", "", ""), workloadOf("Deployment", "", "", ""), workloadOf("Deployment", "", "", ""))
 	if fmt.Sprint(keys(jobs)) != "[web web-deployment]" || !strings.Contains(jobs["web"], `"batch"`) {
 		t.Error(jobs)
 	}
@@ -88,7 +88,7 @@ func TestServiceAccountDecidesUnlessThePodDoes(t *testing.T) {
 		{"true", "", false},
 	} {
 		account := "{kind: ServiceAccount, metadata: {name: a}, automountServiceAccountToken: " + c.account + "}\n---\n"
-		workload := manifest("Deployment", "", c.pod, "")
+		workload := workloadOf("Deployment", "", c.pod, "")
 		for _, files := range [][]string{{account, workload}, {workload, account}} {
 			if got := strings.Contains(applied(t, files...)["web"], "kubernetes = true"); got != c.want {
 				t.Errorf("%+v: got %v", c, got)

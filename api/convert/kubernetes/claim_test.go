@@ -37,7 +37,7 @@ func TestClaimsChooseTheirVolumes(t *testing.T) {
 	gone := withStorage(
 		convert.Stored{CSI: &model.CSIVolume{PluginID: "gone", RequestedCapabilities: []*model.CSIVolumeCapability{{AccessMode: model.AccessMultiWriter}}}})
 	share := withStorage(convert.Stored{CSI: &model.CSIVolume{PluginID: model.NFSPlugin, ExternalID: "other:/x"}})
-	templates := manifest("StatefulSet", "volumeClaimTemplates: [{metadata: {name: d}, spec: {storageClassName: ceph}}],",
+	templates := workloadOf("StatefulSet", "volumeClaimTemplates: [{metadata: {name: d}, spec: {storageClassName: ceph}}],",
 		"", "volumeMounts: [{name: d, mountPath: /d}]")
 	many := claimWith("accessModes: [ReadWriteMany]") + usesClaim
 	for _, c := range []struct {

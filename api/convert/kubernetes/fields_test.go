@@ -10,11 +10,11 @@ import (
 )
 
 // These functions return a manifest with more fields in one place. See manifest for their lines.
-func inSpec(kind, text string) string { return manifest(kind, text+",", "", "") }
-func inPod(text string) string        { return manifest("Deployment", "", text+",", "") }
-func inContainer(text string) string  { return manifest("Deployment", "", "", text) }
+func inSpec(kind, text string) string { return workloadOf(kind, text+",", "", "") }
+func inPod(text string) string        { return workloadOf("Deployment", "", text+",", "") }
+func inContainer(text string) string  { return workloadOf("Deployment", "", "", text) }
 func inJob(text, restart string) string {
-	return manifest("Job", text+",", "restartPolicy: "+restart+",", "")
+	return workloadOf("Job", text+",", "restartPolicy: "+restart+",", "")
 }
 
 func inCronJob(text string) string {
@@ -23,7 +23,7 @@ func inCronJob(text string) string {
 }
 
 func withVolume(volume, mount string) string {
-	return manifest("Deployment", "", "volumes: [{name: v, "+volume+"}],", "volumeMounts: [{name: v, mountPath: /v, "+mount+"}]")
+	return workloadOf("Deployment", "", "volumes: [{name: v, "+volume+"}],", "volumeMounts: [{name: v, mountPath: /v, "+mount+"}]")
 }
 
 func withService(text string) string {
@@ -103,7 +103,7 @@ var mappedFields = map[string][]fieldCase{
 	},
 	"security": {
 		{inPod("securityContext: {runAsUser: 1000, runAsGroup: 3000}"), `user = "1000:3000"`},
-		{manifest("Deployment", "", "securityContext: {runAsUser: 1},", "securityContext: {runAsUser: 2}"), `user = "2"`},
+		{workloadOf("Deployment", "", "securityContext: {runAsUser: 1},", "securityContext: {runAsUser: 2}"), `user = "2"`},
 		{inPod("securityContext: {supplementalGroups: [4000], fsGroup: 2000}"), `group_add = ["4000", "2000"]`},
 		{inPod("securityContext: {runAsGroup: 5}"), "without runAsUser it is an additional group"},
 		{inPod("securityContext: {runAsNonRoot: true}"), "run_as_non_root = true"},
@@ -142,7 +142,7 @@ var mappedFields = map[string][]fieldCase{
 		{withVolume("configMap: {name: c, defaultMode: 0755}", "") + settings, `755"`},
 		{withVolume("configMap: {name: c, items: [{key: mode, path: a/b}]}", "") + settings, `/a/b"`},
 		{withVolume("configMap: {name: c}", "subPath: mode") + settings, `/mode:/v:ro"`},
-		{manifest("StatefulSet", "volumeClaimTemplates: [{metadata: {name: d}}],", "", "volumeMounts: [{name: d, mountPath: /d}]"),
+		{workloadOf("StatefulSet", "volumeClaimTemplates: [{metadata: {name: d}}],", "", "volumeMounts: [{name: d, mountPath: /d}]"),
 			`source = "d-web" create = true per_alloc = true`},
 		{"{kind: PersistentVolumeClaim, metadata: {name: p}, spec: {accessModes: [ReadWriteMany]}}", "all pods that use the volume run on its node"},
 	},

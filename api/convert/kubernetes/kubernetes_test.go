@@ -95,8 +95,8 @@ func TestVariables(t *testing.T) {
 	}
 }
 
-// manifest has more of the workload in line 3, of its pod in line 5, and of its container in line 6.
-func manifest(kind, spec, pod, container string) string {
+// workloadOf has more of the workload in line 3, of its pod in line 5, and of its container in line 6.
+func workloadOf(kind, spec, pod, container string) string {
 	return fmt.Sprintf(`kind: %s
 metadata: {name: web}
 spec: {%s
@@ -108,11 +108,11 @@ spec: {%s
 }
 
 func TestOutcomes(t *testing.T) {
-	spec := func(text string) string { return manifest("Deployment", text+",", "", "") }
-	pod := func(text string) string { return manifest("Deployment", "", text+",", "") }
-	container := func(text string) string { return manifest("Deployment", "", "", text) }
+	spec := func(text string) string { return workloadOf("Deployment", text+",", "", "") }
+	pod := func(text string) string { return workloadOf("Deployment", "", text+",", "") }
+	container := func(text string) string { return workloadOf("Deployment", "", "", text) }
 	volume := func(text, mounts string) string {
-		return manifest("Deployment", "", "volumes: [{name: v, "+text+"}],", "volumeMounts: [{name: v, mountPath: /v}, "+mounts+"]")
+		return workloadOf("Deployment", "", "volumes: [{name: v, "+text+"}],", "volumeMounts: [{name: v, mountPath: /v}, "+mounts+"]")
 	}
 	service := func(text string) string {
 		return container("") + "{kind: Service, metadata: {name: web}, spec: {" + text + "}}"
@@ -122,7 +122,7 @@ func TestOutcomes(t *testing.T) {
 			"kubernetes.io/hostname, labelSelector: {matchLabels: {app: " + app + "}}}]}}")
 	}
 	for _, c := range [][2]string{
-		{manifest("Deploymnet", "", "", ""), `refused f:1: Deploymnet web: unknown kind "Deploymnet": did you mean "Deployment"?`},
+		{workloadOf("Deploymnet", "", "", ""), `refused f:1: Deploymnet web: unknown kind "Deploymnet": did you mean "Deployment"?`},
 		{"{apiVersion: serving.knative.dev/v1, kind: Service}", "needs its controller"},
 		{"kind: GRPCRoute", "refused f:1: GRPCRoute: only Ingress and HTTPRoute"},
 		{"{kind: PersistentVolume, spec: {hostPath: {path: /mnt}}}", `differs f:1: PersistentVolume: its claim gets a new directory`},
@@ -162,9 +162,9 @@ func TestOutcomes(t *testing.T) {
 		{spec("replicas: 10"), "max_parallel = 2"},
 		{spec("replicas: 10, strategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 25%}}"), "canary = 3"},
 		{spec("selector: {matchLabels: {app: other}}"), "error f:3: Deployment web: the selector does not match"},
-		{manifest("DaemonSet", "replicas: 2,", "", ""), "a DaemonSet has no field replicas"},
-		{manifest("DaemonSet", "", "hostNetwork: true,", "ports: [{containerPort: 53}]"), `mode = "host" port "node_53" { static = 53 }`},
-		{manifest("Job", "completions: 3,", "", ""), "completion { parallelism = 1 fail_after = 1 }"},
+		{workloadOf("DaemonSet", "replicas: 2,", "", ""), "a DaemonSet has no field replicas"},
+		{workloadOf("DaemonSet", "", "hostNetwork: true,", "ports: [{containerPort: 53}]"), `mode = "host" port "node_53" { static = 53 }`},
+		{workloadOf("Job", "completions: 3,", "", ""), "completion { parallelism = 1 fail_after = 1 }"},
 		{avoid("web"), `"distinct_hosts"`},
 		{avoid("db"), "refused f:5: Deployment web: podAntiAffinity"},
 		{container(""), `name = "web" port = "6379"`},
@@ -199,7 +199,7 @@ func TestOutcomes(t *testing.T) {
 func TestSharedHeadlessService(t *testing.T) {
 	text := "{kind: Service, metadata: {name: kv}, spec: {clusterIP: None, selector: {app: web}, ports: [{port: 6379}]}}\n---\n"
 	for _, name := range []string{"kv-master", "kv-replica"} {
-		text += strings.Replace(manifest("StatefulSet", "serviceName: kv,", "", ""), "name: web", "name: "+name, 1)
+		text += strings.Replace(workloadOf("StatefulSet", "serviceName: kv,", "", ""), "name: web", "name: "+name, 1)
 	}
 	got := outcome(t, text)
 	if strings.Contains(got, "# refused") || strings.Contains(got, "host-kv") || !strings.Contains(got, `"kv-master-${NOMAD_ALLOC_INDEX}.kv"`) ||

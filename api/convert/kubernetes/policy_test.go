@@ -90,7 +90,7 @@ func TestPolicyReport(t *testing.T) {
 	const routed = `{kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}
 ---
 {kind: Ingress, metadata: {name: web}, spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}}`
-	web := manifest("Deployment", "", "", "")
+	web := workloadOf("Deployment", "", "", "")
 	for _, c := range [][2]string{
 		{selecting(""), `mapped f:1: NetworkPolicy p: network policy "p"`},
 		{in("ports: [{port: http}]"), `refused f:1: NetworkPolicy p: port: no selected pod in these files has a TCP port named "http": write its number`},
@@ -116,7 +116,7 @@ func TestPolicyReport(t *testing.T) {
 		{selecting("statefulset.kubernetes.io/pod-name: db-0"), "refused f:1: NetworkPolicy p: podSelector: no controller adds"},
 		{selecting("team: a") + strings.Replace(web, "{name: web}", "{name: web, labels: {team: a}}", 1),
 			`it selects job "web", because the labels of the Deployment`},
-		{selecting("") + manifest("Deployment", "", "hostNetwork: true,", ""), "has hostNetwork"},
+		{selecting("") + workloadOf("Deployment", "", "hostNetwork: true,", ""), "has hostNetwork"},
 		{selecting("") + web + routed, `the ingress always reaches the routes of job "web"`},
 		{networkPolicy("p", "policyTypes: [Egress]"), "names always resolve"},
 		{networkPolicy("p", "policyTypes: [egress]"), "write one of Ingress, Egress"},

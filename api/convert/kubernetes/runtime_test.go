@@ -12,7 +12,7 @@ func TestRuntimeClassChoosesTheHandler(t *testing.T) {
 	stored := convert.Options{ClusterObjects: func(_, kind string) [][]byte {
 		return map[string][][]byte{runtimeClassKind: {[]byte(class)}}[kind]
 	}}
-	pod := manifest("Deployment", "", "runtimeClassName: gvisor,", "")
+	pod := workloadOf("Deployment", "", "runtimeClassName: gvisor,", "")
 	for _, c := range []struct {
 		files   string
 		cluster convert.Options
