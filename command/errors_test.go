@@ -51,7 +51,9 @@ func TestEveryRefusalIsJSON(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	// They also act on this machine, or go on without the agent.
-	skipped := []string{"doctor", "upgrade", "rotate", "mcp", "debug", "operator debug", "logout", "node reboot", "node add", "node reboot-window", "operator secure"}
+	skipped := []string{
+		"doctor", "upgrade", "rotate", "mcp", "debug", "operator debug", "logout", "node reboot", "node add", "node reboot-window", "operator secure",
+	}
 	for status, want := range map[int]model.Code{http.StatusForbidden: model.CodeDenied, http.StatusNotFound: model.CodeNotFound} {
 		var requests atomic.Int64
 		agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

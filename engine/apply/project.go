@@ -272,7 +272,10 @@ func (c *projectFinder) locateIn(ctx context.Context, client *api.Client) (*proj
 	}
 	if c.survey.neighbours[c.namespace] == nil {
 		c.whole = map[string]*model.Job{}
-		if err := cmp.Or(c.readRecords(ctx, client), c.readOutlines(ctx, client), unread); err != nil {
+		if err := c.readRecords(ctx, client); err != nil {
+			return nil, err
+		}
+		if err := cmp.Or(c.readOutlines(ctx, client), unread); err != nil {
 			return nil, err
 		}
 		seq.Put(&c.survey.neighbours, c.namespace, new(c.neighbours))

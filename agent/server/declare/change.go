@@ -79,7 +79,10 @@ func (h *Handlers) read(ctx context.Context, r *msg.DeclareRequest, planning boo
 	}
 	c := &change{stage: s, request: r, Options: r.Options}
 	c.declared, c.apps, c.sources = map[kinds.Key]*declaration{}, map[kinds.Key]*appFiles{}, map[kinds.Key]*kinds.Source{}
-	if err := cmp.Or(c.checkAuthor(), c.readSources()); err != nil {
+	if err := c.checkAuthor(); err != nil {
+		return nil, err
+	}
+	if err := c.readSources(); err != nil {
 		return nil, err
 	}
 	for _, key := range c.Converted {
@@ -171,7 +174,13 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.DeclareRequest, planning
 	if err := c.runAll(ctx, slices.Concat(early, writes, c.appTasks(), late)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(c.addRecords(), c.recordProjects(), c.recordManifests(ctx)); err != nil {
+	if err := c.addRecords(); err != nil {
+		return nil, err
+	}
+	if err := c.recordProjects(); err != nil {
+		return nil, err
+	}
+	if err := c.recordManifests(ctx); err != nil {
 		return nil, err
 	}
 	if c.encoded, err = fsm.Steps(c.steps); err != nil {

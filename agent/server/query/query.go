@@ -48,6 +48,7 @@ func New(cfg Config) *Queries { return &Queries{cfg: cfg} }
 // Register adds the handlers to srv.
 func (q *Queries) Register(srv *rpc.Server) {
 	q.registerApps(srv)
+	q.registerServices(srv)
 	rpc.Handle(srv, msg.JobGet, q.jobGet)
 	rpc.Handle(srv, msg.JobList, q.jobList)
 	rpc.Handle(srv, msg.JobStatuses, q.jobStatuses)
@@ -70,10 +71,6 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.JobDeployments, q.jobDeployments)
 	rpc.Handle(srv, msg.DeploymentList, q.deploymentList)
 	rpc.Handle(srv, msg.DeploymentGet, q.deploymentGet)
-	rpc.Handle(srv, msg.ServiceList, q.serviceList)
-	rpc.Handle(srv, msg.ServiceRegistrations, q.serviceRegistrations)
-	rpc.Handle(srv, msg.ServiceInstances, q.serviceInstances)
-	rpc.Handle(srv, msg.ServiceStatus, q.serviceStatus)
 	rpc.Handle(srv, msg.AllocList, q.allocList)
 	rpc.Handle(srv, msg.AllocGet, q.allocGet)
 	rpc.Handle(srv, msg.EvalList, q.evalList)

@@ -9,12 +9,20 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 )
+
+func (q *Queries) registerServices(srv *rpc.Server) {
+	rpc.Handle(srv, msg.ServiceList, q.serviceList)
+	rpc.Handle(srv, msg.ServiceRegistrations, q.serviceRegistrations)
+	rpc.Handle(srv, msg.ServiceInstances, q.serviceInstances)
+	rpc.Handle(srv, msg.ServiceStatus, q.serviceStatus)
+}
 
 // pageOf sorts list by pagination token, and returns the requested page.
 func pageOf[T any](list []*T, o *msg.QueryOptions, token func(*T) string) ([]*T, string, error) {

@@ -195,7 +195,8 @@ func (d *described) checkStatus(r httpapi.Route, method, target, body string) {
 
 // checkCommands runs every command that lists, in a namespace that does not exist.
 func (d *described) checkCommands() {
-	ofCluster := regexp.MustCompile(`^(acl|operator|node|server|namespace|quota|region|plugin|join-token|registry|dns|alert receiver|volume snapshot|backup|image)\b`)
+	ofCluster := regexp.MustCompile(`^(acl|operator|node|server|namespace|quota|region|plugin|` +
+		`join-token|registry|dns|alert receiver|volume snapshot|backup|image)\b`)
 	for _, c := range command.Tree() {
 		isList := strings.HasSuffix(c.Name, " list") || c.Name == "ps" || c.Name == "status"
 		if !isList || c.MinArgs > 0 || c.Offline || c.Name == "context list" {

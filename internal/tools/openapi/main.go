@@ -43,7 +43,8 @@ func main() {
 	}
 }
 
-const introduction = "Every agent serves every route. POST does the same as PUT. Fields of a request may be left out, and answers may gain fields and values. " +
+const introduction = "Every agent serves every route. POST does the same as PUT. " +
+	"Fields of a request may be left out, and answers may gain fields and values. " +
 	"Times and durations that are integers count nanoseconds. The manual's page on permissions lists what each route needs."
 
 // describe returns the whole description.

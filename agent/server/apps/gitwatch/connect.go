@@ -169,7 +169,7 @@ func checkFilesRequest(snap *state.Snapshot, s *repos.Source, r *repos.Request) 
 	case s.Repository != "" && cmp.Or(r.Repository, s.Repository) != s.Repository:
 		return conflict("the watch %q follows another repository: choose another -set, or first run steppe git delete %s", s.Name(), s.App)
 	}
-	return cmp.Or(fsm.RequireNewest(snap), refuseOnHold(snap), checkSize(r))
+	return cmp.Or(fsm.RequireNewest(snap), checkNotOnHold(snap), checkSize(r))
 }
 
 func checkSize(v any) error {
@@ -257,8 +257,8 @@ func noPreview(s *repos.Source, branch string) error {
 		s.App, branch, len(s.Previews), s.MaxPreviews)
 }
 
-// refuseOnHold is for the requests whose caller would wait for a commit until the cluster is resumed.
-func refuseOnHold(snap *state.Snapshot) error {
+// checkNotOnHold is for the requests whose caller would wait for a commit until the cluster is resumed.
+func checkNotOnHold(snap *state.Snapshot) error {
 	if snap.SchedulerConfig().RestoreHold {
 		return conflict("no commit is applied now: %s", snap.HoldText())
 	}
@@ -270,7 +270,7 @@ func (h *Handlers) sync(ctx context.Context, r *msg.GitRequest) (*repos.Connecte
 	if err != nil {
 		return nil, err
 	}
-	if err := refuseOnHold(h.Store.Snapshot()); err != nil {
+	if err := checkNotOnHold(h.Store.Snapshot()); err != nil {
 		return nil, err
 	}
 	s, err = h.poll(ctx, s, func(c *change, found listing) error {
