@@ -124,19 +124,30 @@ func (c *change) recordManifests(ctx context.Context) error {
 			files[s.Path] = append(files[s.Path], &c.request.Sources[i])
 		}
 	}
-	objects := map[kinds.Key]*kube.Object{}
-	namespaces := seq.Map(seq.Select(c.request.Sources, kinds.Source.IsManifest), func(s kinds.Source) string { return s.Namespace })
-	for _, namespace := range slices.Compact(slices.Sorted(slices.Values(namespaces))) {
-		for o := range c.snapshot().ObjectsIn(namespace) {
-			objects[manifestKey(o.Key)] = o
-		}
-	}
+	objects := objectsOf(c.snapshot(), c.request.Sources)
 	for _, path := range seq.SortedKeys(files) {
 		if err := c.recordManifestFile(ctx, files[path], objects); err != nil {
 			return err
 		}
 	}
 	return c.unlistAdopted(ctx)
+}
+
+// objectsOf finds the objects of some sources. Their keys lack the API's group, so one of a custom kind is looked for in its whole namespace.
+func objectsOf(snap *state.Snapshot, sources []kinds.Source) map[kinds.Key]*kube.Object {
+	objects, isRead := map[kinds.Key]*kube.Object{}, map[string]bool{}
+	for _, s := range seq.Select(sources, kinds.Source.IsManifest) {
+		key, _ := kube.KeyOf(s.Namespace, s.Kind, s.Name)
+		if o := snap.Object(key); o != nil {
+			objects[s.Key] = o
+		} else if !isRead[s.Namespace] {
+			isRead[s.Namespace] = true
+			for o := range snap.ObjectsIn(s.Namespace) {
+				objects[manifestKey(o.Key)] = o
+			}
+		}
+	}
+	return objects
 }
 
 // hasChanged reports whether the change has written an object of its fork, or its values.
