@@ -214,7 +214,26 @@ func selects(row reflect.Value, prefix string, filter *listfilter.Filter) (bool,
 	if err != nil {
 		return false, err
 	}
+	for _, path := range filter.Selectors { // within JSON, the evaluator takes a mistyped field for one that is left out
+		if !hasPath(contentOf(row).Type(), path) {
+			return false, bad("the rows of this list have no field %.100q", strings.Join(path, "."))
+		}
+	}
 	return filter.Matches(fields)
+}
+
+// hasPath reports whether the JSON of a type may have a value at a path.
+func hasPath(t reflect.Type, path []string) bool {
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	if len(path) == 0 || t.Kind() != reflect.Struct {
+		return true
+	}
+	return slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		return f.IsExported() && cmp.Or(name, f.Name) == path[0] && hasPath(f.Type, path[1:])
+	})
 }
 
 // shownFields returns a row as its JSON has it, so that a filter cannot ask about the fields that an answer withholds.

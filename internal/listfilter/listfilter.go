@@ -27,6 +27,8 @@ const (
 type Filter struct {
 	evaluator *bexpr.Evaluator
 	deadline  time.Time
+	// Selectors are the paths from a row to the fields that the expression names.
+	Selectors [][]string
 }
 
 // New compiles an expression. It returns nil for an empty one.
@@ -38,13 +40,14 @@ func New(expression string) (*Filter, error) {
 		return nil, model.Errorf(model.CodeInvalid, "failed to read filter expression: longer than %d bytes", MaxBytes)
 	}
 	evaluator, err := bexpr.CreateEvaluator(expression, bexpr.WithMaxExpressions(maxFilterSteps))
+	var cost filterCost
 	if err == nil {
-		err = checkFilterCost(expression)
+		err = cost.check(expression)
 	}
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "failed to read filter expression: %w", err)
 	}
-	return &Filter{evaluator, time.Now().Add(maxFilterTime)}, nil
+	return &Filter{evaluator, time.Now().Add(maxFilterTime), cost.selectors}, nil
 }
 
 // Matches reports whether the expression selects a row.
@@ -63,18 +66,21 @@ func (f *Filter) Matches(row any) (bool, error) {
 	return matches, nil
 }
 
-// checkFilterCost refuses a filter that would be too expensive to evaluate on even one row. It parses the text
+// check refuses a filter that would be too expensive to evaluate on even one row. It parses the text
 // again, because the evaluator does not expose its tree.
-func checkFilterCost(text string) error {
+func (c *filterCost) check(text string) error {
 	tree, err := grammar.Parse("", []byte(text), grammar.MaxExpressions(maxFilterSteps))
 	if err != nil {
 		return err
 	}
-	return new(filterCost).add(tree, nil)
+	return c.add(tree, nil)
 }
 
-// filterCost accumulates the total size of a filter's regular expressions.
-type filterCost struct{ patterns int }
+// filterCost accumulates the total size of a filter's regular expressions, and its selectors outside of loops.
+type filterCost struct {
+	patterns  int
+	selectors [][]string
+}
 
 // add adds the cost of an expression. loop holds the names bound by the innermost enclosing "any" or "all".
 func (c *filterCost) add(expr any, loop []string) error {
@@ -92,9 +98,15 @@ func (c *filterCost) add(expr any, loop []string) error {
 		if loop != nil && (len(x.Selector.Path) == 0 || !slices.Contains(loop, x.Selector.Path[0])) {
 			return fmt.Errorf("any or all over %s is nested in another, but does not range over a part of its element: move it outside", x.Selector)
 		}
+		if loop == nil {
+			c.selectors = append(c.selectors, x.Selector.Path)
+		}
 		names := []string{x.NameBinding.Default, x.NameBinding.Index, x.NameBinding.Value}
 		return c.add(x.Inner, names)
 	case *grammar.MatchExpression:
+		if loop == nil {
+			c.selectors = append(c.selectors, x.Selector.Path)
+		}
 		if x.Operator == grammar.MatchMatches || x.Operator == grammar.MatchNotMatches {
 			return c.addPattern(x.Value.Raw)
 		}

@@ -145,6 +145,11 @@ func (d *described) pagesSurviveChanges() {
 	if got := d.send("GET", "/v1/standing/jobs?filter=Wanted+%3D%3D+0+and+Images+is+empty", ""); len(got.rows()) != 1 {
 		d.t.Errorf("a filter gives %d: %.200s", got.status, got.body)
 	}
+	for field, want := range map[string]int{"Word": http.StatusOK, "Wrod": http.StatusBadRequest} {
+		if got := d.send("GET", "/v1/standing/jobs?filter=Standing."+field+"+%3D%3D+running", ""); got.status != want {
+			d.t.Errorf("a filter on Standing.%s gives %d: %.200s", field, got.status, got.body)
+		}
+	}
 }
 
 var anyParameter = regexp.MustCompile(`\{[\w.]+\}`)
