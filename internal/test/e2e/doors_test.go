@@ -241,7 +241,14 @@ func withData(s *scene) {
 
 func withDatabase(s *scene) {
 	s.addVolume("db-data")
-	s.addJob(storingJob("db", "db-data"), func(job *model.Job) { job.Meta[apps.MetaDatabase] = "valkey" })
+	s.addJob(storingJob("db", "db-data"), func(job *model.Job) {
+		job.Meta[apps.MetaDatabase], job.Meta[apps.MetaTuned] = "valkey", "1"
+		server := job.TaskGroups[0].Tasks[0]
+		server.Driver, server.Config = "docker", map[string]any{"image": "localhost/none@sha256:" + strings.Repeat("0", 64)}
+		if apps.Outdated(job) {
+			s.t.Fatal("the leader would renew this database, which would look like the door's change")
+		}
+	})
 	s.addJob(storingJob("web", ""), func(job *model.Job) { apps.Units(job)[0].SetSecret("DATABASE_URL", "db") })
 }
 
