@@ -194,11 +194,21 @@ func (d *database) ready(ctx context.Context) check.Result {
 	if server == nil {
 		return check.Result{Status: model.CheckPending}
 	}
-	if apps.Replicated(d.r.Assigned().Job) && !server.Report().Ready {
+	return readiness(apps.Replicated(d.r.Assigned().Job), server.Report(), func() error { return server.Admits(ctx) })
+}
+
+// readiness keeps the status of a member of a pair that admits clients, but has not reported. After the agent's start, the first
+// report can take long on a busy machine, and a primary must serve meanwhile.
+func readiness(isPaired bool, report failover.Report, admits func() error) check.Result {
+	isUnknown := isPaired && report.State == failover.Silent
+	if isPaired && !isUnknown && !report.Ready {
 		return check.Result{Status: model.CheckCritical, Output: "it is not in sync yet"}
 	}
-	if err := server.Admits(ctx); err != nil {
+	if err := admits(); err != nil {
 		return check.Result{Status: model.CheckCritical, Output: err.Error()}
+	}
+	if isUnknown {
+		return check.Result{Status: model.CheckPending}
 	}
 	return check.Result{Status: model.CheckPassing}
 }
