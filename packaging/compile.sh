@@ -21,6 +21,7 @@ fi
 # so these paths are fixed.
 work=$PWD/bin/.linux-$GOARCH
 mkdir -p "$work"
+exec 9>"$work/lock" && flock 9 # the tests of several packages may build at once
 
 # fetch_libraries unpacks the distribution's C libraries for GOARCH into $work, which leaves the machine's own packages and
 # architectures alone. The glibc that comes with the cross compiler gets no security updates.
