@@ -28,6 +28,9 @@ type writers struct {
 	ofAllocs, ofVolumes census
 	// volumesGrow is set if volumes are what has last taken the space.
 	volumesGrow bool
+	// hasHeld is set from the stop of a volume's writers until the disk has room. They may be gone sooner, and after the agent's
+	// start nothing else says that a volume is the cause.
+	hasHeld bool
 	// resumeAt is the free amount that the stopped writers wait for. It is above roomy if they were stopped early.
 	resumeAt   [diskInodes + 1]uint64
 	report     string
@@ -116,6 +119,7 @@ func (w *writers) checkWrittenVolumes(ctx context.Context) {
 	if stopped || renewed && (!held || w.report == "") { // while tasks are stopped, the report says why
 		w.report = g.ofVolumes(stopped || held)
 	}
+	w.hasHeld = held || stopped || w.hasHeld && !s.recovered()
 	if !held && !stopped {
 		clear(w.resumeAt[:])
 	}
@@ -165,7 +169,7 @@ func (w *writers) holdsAny() bool {
 
 // blamesVolume reports whether a volume, and so no allocation's directory, has filled the disk of those directories.
 func (w *writers) blamesVolume() bool {
-	return (w.volumesGrow || w.holdsAny()) && sameDisk(w.cfg.AllocDir, w.cfg.VolumesDir)
+	return (w.volumesGrow || w.hasHeld) && sameDisk(w.cfg.AllocDir, w.cfg.VolumesDir)
 }
 
 // volumeGrowth returns the value of alert.AttrVolumeGrowth.

@@ -306,6 +306,10 @@ func TestVolumeFillsTheDisk(t *testing.T) {
 		if out, err := one.CLI(args...); err != nil {
 			t.Fatalf("%v on a full disk: %v\n%s", args, err, out)
 		}
+		s.Await("the node has tried to make room", Patience, func() error { // which must not cost the neighbour
+			left, _ := filepath.Glob(filepath.Join(one.DataDir, "alloc", "*-*"))
+			return errorIf(len(left) > 1, fmt.Sprint(left))
+		})
 	}
 	s.Await("new work is taken again", Patience, func() error {
 		_, err := one.API.Jobs().Register(short(), s.Script("after", model.JobTypeService, "raw_exec", 1, Forever), nil)
