@@ -9,7 +9,13 @@ import (
 func (d draw) declaring() fsm.Body {
 	key := func(kind string) kinds.Key { return kinds.Key{Kind: kind, Namespace: d.namespace(), Name: d.job()} }
 	labels := kinds.Labels{NodeID: d.node(), Pool: d.of("default", "other"), Meta: map[string]string{"rack": d.one("r", 2)}}
-	switch d.count(14) {
+	switch d.count(17) {
+	case 14:
+		return &fsm.RecordMeasured{Allocs: []fsm.Measured{{AllocID: d.alloc(), MB: int64(d.count(500))}}}
+	case 15:
+		return &fsm.DropMeasured{}
+	case 16:
+		return &fsm.DropLinks{}
 	case 3:
 		return &fsm.LabelNode{Labels: labels}
 	case 4:

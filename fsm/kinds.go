@@ -247,4 +247,8 @@ var kinds = map[Kind]kind{
 	445: {new(DropParts), nil, Frees},
 	446: {new(LabelNode), nil, Tracks},
 	447: {new(ForgetLabels), nil, Frees},
+
+	450: {new(RecordMeasured), nil, Tracks},
+	451: {new(DropMeasured), nil, Frees},
+	452: {new(DropLinks), nil, Frees},
 }

@@ -123,7 +123,11 @@ func (p *planApply) claim(g *model.PlanGroup, pl *model.Placement, n *model.Node
 	}
 	booking := p.volumes.Book(in, n, pl.ID)
 	for _, v := range booking.Volumes {
-		p.tx.putVolume(*v)
+		next := *v
+		if in.Group.ReplicatesItself() && p.tx.Volume(v.ID) == nil {
+			next.Replacement = p.tx.joinsLate(in.Job, in.Group, pl.Index)
+		}
+		p.tx.putVolume(next)
 	}
 	for _, v := range booking.CSIVolumes {
 		p.tx.putClaimedVolume(*v, in.Job.ID)

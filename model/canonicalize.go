@@ -43,6 +43,9 @@ func (g *TaskGroup) canonicalize(j *Job) {
 	}
 	inherit(&g.Migrate, defaults.Migrate)
 	inherit(&g.DisruptionBudget, j.DisruptionBudget)
+	if g.ReplicatesItself() {
+		inherit(&g.DisruptionBudget, &Budget{MaxUnavailable: "1"})
+	}
 	canonicalTargets(g.Constraints, g.Affinities)
 	for name, v := range g.Volumes {
 		if v != nil {

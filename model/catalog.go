@@ -20,6 +20,9 @@ const MetaSearch = "steppe.search"
 // MetaSet is the job meta key that names a job's set: the jobs and variables that one `steppe apply` manages.
 const MetaSet = "steppe.set"
 
+// MetaDatabase is the job meta key that names the engine of a managed database.
+const MetaDatabase = "steppe.database"
+
 // MetaServices is a job meta key that lists the Compose services the job runs, separated by commas. It is only set
 // if the job's id is not the name of its only service.
 const MetaServices = "steppe.services"

@@ -2872,32 +2872,50 @@ func (z *AllocatedResources) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *AllocatedSharedResources) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 3
-	// string "DiskMB"
-	o = append(o, 0x83, 0xa6, 0x44, 0x69, 0x73, 0x6b, 0x4d, 0x42)
-	o = msgp.AppendInt64(o, z.DiskMB)
-	// string "Networks"
-	o = append(o, 0xa8, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Networks)))
-	for za0001 := range z.Networks {
-		if z.Networks[za0001] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Networks[za0001].MarshalMsg(o)
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.MeasuredMB == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "DiskMB"
+		o = append(o, 0xa6, 0x44, 0x69, 0x73, 0x6b, 0x4d, 0x42)
+		o = msgp.AppendInt64(o, z.DiskMB)
+		// string "Networks"
+		o = append(o, 0xa8, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Networks)))
+		for za0001 := range z.Networks {
+			if z.Networks[za0001] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Networks[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Networks", za0001)
+					return
+				}
+			}
+		}
+		// string "Ports"
+		o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
+		for za0002 := range z.Ports {
+			o, err = z.Ports[za0002].MarshalMsg(o)
 			if err != nil {
-				err = msgp.WrapError(err, "Networks", za0001)
+				err = msgp.WrapError(err, "Ports", za0002)
 				return
 			}
 		}
-	}
-	// string "Ports"
-	o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
-	for za0002 := range z.Ports {
-		o, err = z.Ports[za0002].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Ports", za0002)
-			return
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "MeasuredMB"
+			o = append(o, 0xaa, 0x4d, 0x65, 0x61, 0x73, 0x75, 0x72, 0x65, 0x64, 0x4d, 0x42)
+			o = msgp.AppendInt64(o, z.MeasuredMB)
 		}
 	}
 	return
@@ -2976,6 +2994,12 @@ func (z *AllocatedSharedResources) UnmarshalMsg(bts []byte) (o []byte, err error
 					return
 				}
 			}
+		case "MeasuredMB":
+			z.MeasuredMB, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MeasuredMB")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -3002,6 +3026,7 @@ func (z *AllocatedSharedResources) Msgsize() (s int) {
 	for za0002 := range z.Ports {
 		s += z.Ports[za0002].Msgsize()
 	}
+	s += 11 + msgp.Int64Size
 	return
 }
 
@@ -12752,8 +12777,8 @@ func (z *HostNetworkInfo) Msgsize() (s int) {
 func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(33)
-	var zb0001Mask uint64 /* 33 bits */
+	zb0001Len := uint32(34)
+	var zb0001Mask uint64 /* 34 bits */
 	_ = zb0001Mask
 	if z.Policy == nil {
 		zb0001Len--
@@ -12771,29 +12796,33 @@ func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x200000
 	}
-	if z.Move == nil {
+	if z.Replacement == false {
 		zb0001Len--
-		zb0001Mask |= 0x8000000
+		zb0001Mask |= 0x400000
 	}
-	if z.Standby == nil {
+	if z.Move == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000000
 	}
-	if z.LastBackup == 0 {
+	if z.Standby == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000000
 	}
-	if z.BackupProblem == "" {
+	if z.LastBackup == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40000000
 	}
-	if z.Problem == "" {
+	if z.BackupProblem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80000000
 	}
-	if z.ClaimLabels == nil {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100000000
+	}
+	if z.ClaimLabels == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -12918,6 +12947,11 @@ func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 			o = append(o, 0xa6, 0x43, 0x6c, 0x6f, 0x73, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Closed)
 		}
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+			// string "Replacement"
+			o = append(o, 0xab, 0x52, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x6d, 0x65, 0x6e, 0x74)
+			o = msgp.AppendBool(o, z.Replacement)
+		}
 		// string "CreateIndex"
 		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
 		o = msgp.AppendUint64(o, z.CreateIndex)
@@ -12944,7 +12978,7 @@ func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
 			// string "Move"
 			o = append(o, 0xa4, 0x4d, 0x6f, 0x76, 0x65)
 			if z.Move == nil {
@@ -12957,7 +12991,7 @@ func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
 			// string "Standby"
 			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79)
 			if z.Standby == nil {
@@ -12970,22 +13004,22 @@ func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
 			// string "LastBackup"
 			o = append(o, 0xaa, 0x4c, 0x61, 0x73, 0x74, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			o = msgp.AppendInt64(o, z.LastBackup)
 		}
-		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000000) == 0 { // if not omitted
 			// string "BackupProblem"
 			o = append(o, 0xad, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.BackupProblem)
 		}
-		if (zb0001Mask & 0x80000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000000) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x100000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000000) == 0 { // if not omitted
 			// string "ClaimLabels"
 			o = append(o, 0xab, 0x43, 0x6c, 0x61, 0x69, 0x6d, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
 			o = msgp.AppendMapHeader(o, uint32(len(z.ClaimLabels)))
@@ -13306,6 +13340,12 @@ func (z *HostVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Closed")
 				return
 			}
+		case "Replacement":
+			z.Replacement, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Replacement")
+				return
+			}
 		case "CreateIndex":
 			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -13487,7 +13527,7 @@ func (z *HostVolume) Msgsize() (s int) {
 	} else {
 		s += z.Policy.Msgsize()
 	}
-	s += 7 + msgp.IntSize + 6 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Closed) + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.ArrayHeaderSize
+	s += 7 + msgp.IntSize + 6 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Closed) + 12 + msgp.BoolSize + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.ArrayHeaderSize
 	for za0006 := range z.Allocations {
 		if z.Allocations[za0006] == nil {
 			s += msgp.NilSize
@@ -21998,6 +22038,136 @@ func (z *NodeScoreMeta) Msgsize() (s int) {
 		}
 	}
 	s += 10 + msgp.Float64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Offer) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Namespaces == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Variables == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Namespaces"
+			o = append(o, 0xaa, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Namespaces)))
+			for za0001 := range z.Namespaces {
+				o = msgp.AppendString(o, z.Namespaces[za0001])
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Variables"
+			o = append(o, 0xa9, 0x56, 0x61, 0x72, 0x69, 0x61, 0x62, 0x6c, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Variables)))
+			for za0002 := range z.Variables {
+				o = msgp.AppendString(o, z.Variables[za0002])
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Offer) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Namespaces":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespaces")
+				return
+			}
+			if cap(z.Namespaces) >= int(zb0002) {
+				z.Namespaces = (z.Namespaces)[:zb0002]
+			} else {
+				z.Namespaces = make([]string, zb0002)
+			}
+			for za0001 := range z.Namespaces {
+				z.Namespaces[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Namespaces", za0001)
+					return
+				}
+			}
+		case "Variables":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Variables")
+				return
+			}
+			if cap(z.Variables) >= int(zb0003) {
+				z.Variables = (z.Variables)[:zb0003]
+			} else {
+				z.Variables = make([]string, zb0003)
+			}
+			for za0002 := range z.Variables {
+				z.Variables[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Variables", za0002)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Offer) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 11 + msgp.ArrayHeaderSize
+	for za0001 := range z.Namespaces {
+		s += msgp.StringPrefixSize + len(z.Namespaces[za0001])
+	}
+	s += 10 + msgp.ArrayHeaderSize
+	for za0002 := range z.Variables {
+		s += msgp.StringPrefixSize + len(z.Variables[za0002])
+	}
 	return
 }
 
@@ -31978,8 +32148,8 @@ func (z SpreadTarget) Msgsize() (s int) {
 func (z *StatefulConfig) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.ShrinkWhenHealthy == false {
 		zb0001Len--
@@ -31988,6 +32158,10 @@ func (z *StatefulConfig) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.OnDelete == false {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.SelfReplicating == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -32009,6 +32183,11 @@ func (z *StatefulConfig) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "OnDelete"
 			o = append(o, 0xa8, 0x4f, 0x6e, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65)
 			o = msgp.AppendBool(o, z.OnDelete)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "SelfReplicating"
+			o = append(o, 0xaf, 0x53, 0x65, 0x6c, 0x66, 0x52, 0x65, 0x70, 0x6c, 0x69, 0x63, 0x61, 0x74, 0x69, 0x6e, 0x67)
+			o = msgp.AppendBool(o, z.SelfReplicating)
 		}
 	}
 	return
@@ -32056,6 +32235,12 @@ func (z *StatefulConfig) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "OnDelete")
 				return
 			}
+		case "SelfReplicating":
+			z.SelfReplicating, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SelfReplicating")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -32070,7 +32255,7 @@ func (z *StatefulConfig) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *StatefulConfig) Msgsize() (s int) {
-	s = 1 + 8 + msgp.BoolSize + 10 + msgp.IntSize + 18 + msgp.BoolSize + 9 + msgp.BoolSize
+	s = 1 + 8 + msgp.BoolSize + 10 + msgp.IntSize + 18 + msgp.BoolSize + 9 + msgp.BoolSize + 16 + msgp.BoolSize
 	return
 }
 
@@ -34314,8 +34499,8 @@ func (z *TaskEvent) Msgsize() (s int) {
 func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(32)
-	var zb0001Mask uint32 /* 32 bits */
+	zb0001Len := uint32(34)
+	var zb0001Mask uint64 /* 34 bits */
 	_ = zb0001Mask
 	if z.Stateful == nil {
 		zb0001Len--
@@ -34325,33 +34510,41 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x1000000
 	}
-	if z.Completion == nil {
+	if z.Uses == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000000
 	}
-	if z.PodAffinities == nil {
+	if z.Offers == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4000000
 	}
-	if z.Tolerations == nil {
+	if z.Completion == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8000000
 	}
-	if z.Gang == nil {
+	if z.PodAffinities == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000000
 	}
-	if z.DisruptionBudget == nil {
+	if z.Tolerations == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000000
 	}
-	if z.NetworkPolicy == nil {
+	if z.Gang == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40000000
 	}
-	if z.OnSuccess == "" {
+	if z.DisruptionBudget == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80000000
+	}
+	if z.NetworkPolicy == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100000000
+	}
+	if z.OnSuccess == "" {
+		zb0001Len--
+		zb0001Mask |= 0x200000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -34618,6 +34811,38 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
+			// string "Uses"
+			o = append(o, 0xa4, 0x55, 0x73, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Uses)))
+			for za0012 := range z.Uses {
+				if z.Uses[za0012] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Uses[za0012].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Uses", za0012)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x4000000) == 0 { // if not omitted
+			// string "Offers"
+			o = append(o, 0xa6, 0x4f, 0x66, 0x66, 0x65, 0x72, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Offers)))
+			for za0013 := range z.Offers {
+				if z.Offers[za0013] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Offers[za0013].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Offers", za0013)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
 			// string "Completion"
 			o = append(o, 0xaa, 0x43, 0x6f, 0x6d, 0x70, 0x6c, 0x65, 0x74, 0x69, 0x6f, 0x6e)
 			if z.Completion == nil {
@@ -34630,39 +34855,39 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x4000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
 			// string "PodAffinities"
 			o = append(o, 0xad, 0x50, 0x6f, 0x64, 0x41, 0x66, 0x66, 0x69, 0x6e, 0x69, 0x74, 0x69, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.PodAffinities)))
-			for za0012 := range z.PodAffinities {
-				if z.PodAffinities[za0012] == nil {
+			for za0014 := range z.PodAffinities {
+				if z.PodAffinities[za0014] == nil {
 					o = msgp.AppendNil(o)
 				} else {
-					o, err = z.PodAffinities[za0012].MarshalMsg(o)
+					o, err = z.PodAffinities[za0014].MarshalMsg(o)
 					if err != nil {
-						err = msgp.WrapError(err, "PodAffinities", za0012)
+						err = msgp.WrapError(err, "PodAffinities", za0014)
 						return
 					}
 				}
 			}
 		}
-		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
 			// string "Tolerations"
 			o = append(o, 0xab, 0x54, 0x6f, 0x6c, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Tolerations)))
-			for za0013 := range z.Tolerations {
-				if z.Tolerations[za0013] == nil {
+			for za0015 := range z.Tolerations {
+				if z.Tolerations[za0015] == nil {
 					o = msgp.AppendNil(o)
 				} else {
-					o, err = z.Tolerations[za0013].MarshalMsg(o)
+					o, err = z.Tolerations[za0015].MarshalMsg(o)
 					if err != nil {
-						err = msgp.WrapError(err, "Tolerations", za0013)
+						err = msgp.WrapError(err, "Tolerations", za0015)
 						return
 					}
 				}
 			}
 		}
-		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
 			// string "Gang"
 			o = append(o, 0xa4, 0x47, 0x61, 0x6e, 0x67)
 			if z.Gang == nil {
@@ -34674,7 +34899,7 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendDuration(o, z.Gang.MaxPartial)
 			}
 		}
-		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000000) == 0 { // if not omitted
 			// string "DisruptionBudget"
 			o = append(o, 0xb0, 0x44, 0x69, 0x73, 0x72, 0x75, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x42, 0x75, 0x64, 0x67, 0x65, 0x74)
 			if z.DisruptionBudget == nil {
@@ -34689,7 +34914,7 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.DisruptionBudget.MinAvailable)
 			}
 		}
-		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000000) == 0 { // if not omitted
 			// string "NetworkPolicy"
 			o = append(o, 0xad, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
 			if z.NetworkPolicy == nil {
@@ -34702,7 +34927,7 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x80000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000000) == 0 { // if not omitted
 			// string "OnSuccess"
 			o = append(o, 0xa9, 0x4f, 0x6e, 0x53, 0x75, 0x63, 0x63, 0x65, 0x73, 0x73)
 			o = msgp.AppendString(o, z.OnSuccess)
@@ -35306,6 +35531,66 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Uses":
+			var zb0014 uint32
+			zb0014, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Uses")
+				return
+			}
+			if cap(z.Uses) >= int(zb0014) {
+				z.Uses = (z.Uses)[:zb0014]
+			} else {
+				z.Uses = make([]*Use, zb0014)
+			}
+			for za0012 := range z.Uses {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Uses[za0012] = nil
+				} else {
+					if z.Uses[za0012] == nil {
+						z.Uses[za0012] = new(Use)
+					}
+					bts, err = z.Uses[za0012].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Uses", za0012)
+						return
+					}
+				}
+			}
+		case "Offers":
+			var zb0015 uint32
+			zb0015, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Offers")
+				return
+			}
+			if cap(z.Offers) >= int(zb0015) {
+				z.Offers = (z.Offers)[:zb0015]
+			} else {
+				z.Offers = make([]*Offer, zb0015)
+			}
+			for za0013 := range z.Offers {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Offers[za0013] = nil
+				} else {
+					if z.Offers[za0013] == nil {
+						z.Offers[za0013] = new(Offer)
+					}
+					bts, err = z.Offers[za0013].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Offers", za0013)
+						return
+					}
+				}
+			}
 		case "Completion":
 			if msgp.IsNil(bts) {
 				bts, err = msgp.ReadNilBytes(bts)
@@ -35324,61 +35609,61 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		case "PodAffinities":
-			var zb0014 uint32
-			zb0014, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0016 uint32
+			zb0016, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "PodAffinities")
 				return
 			}
-			if cap(z.PodAffinities) >= int(zb0014) {
-				z.PodAffinities = (z.PodAffinities)[:zb0014]
+			if cap(z.PodAffinities) >= int(zb0016) {
+				z.PodAffinities = (z.PodAffinities)[:zb0016]
 			} else {
-				z.PodAffinities = make([]*PodAffinity, zb0014)
+				z.PodAffinities = make([]*PodAffinity, zb0016)
 			}
-			for za0012 := range z.PodAffinities {
+			for za0014 := range z.PodAffinities {
 				if msgp.IsNil(bts) {
 					bts, err = msgp.ReadNilBytes(bts)
 					if err != nil {
 						return
 					}
-					z.PodAffinities[za0012] = nil
+					z.PodAffinities[za0014] = nil
 				} else {
-					if z.PodAffinities[za0012] == nil {
-						z.PodAffinities[za0012] = new(PodAffinity)
+					if z.PodAffinities[za0014] == nil {
+						z.PodAffinities[za0014] = new(PodAffinity)
 					}
-					bts, err = z.PodAffinities[za0012].UnmarshalMsg(bts)
+					bts, err = z.PodAffinities[za0014].UnmarshalMsg(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "PodAffinities", za0012)
+						err = msgp.WrapError(err, "PodAffinities", za0014)
 						return
 					}
 				}
 			}
 		case "Tolerations":
-			var zb0015 uint32
-			zb0015, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0017 uint32
+			zb0017, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Tolerations")
 				return
 			}
-			if cap(z.Tolerations) >= int(zb0015) {
-				z.Tolerations = (z.Tolerations)[:zb0015]
+			if cap(z.Tolerations) >= int(zb0017) {
+				z.Tolerations = (z.Tolerations)[:zb0017]
 			} else {
-				z.Tolerations = make([]*Toleration, zb0015)
+				z.Tolerations = make([]*Toleration, zb0017)
 			}
-			for za0013 := range z.Tolerations {
+			for za0015 := range z.Tolerations {
 				if msgp.IsNil(bts) {
 					bts, err = msgp.ReadNilBytes(bts)
 					if err != nil {
 						return
 					}
-					z.Tolerations[za0013] = nil
+					z.Tolerations[za0015] = nil
 				} else {
-					if z.Tolerations[za0013] == nil {
-						z.Tolerations[za0013] = new(Toleration)
+					if z.Tolerations[za0015] == nil {
+						z.Tolerations[za0015] = new(Toleration)
 					}
-					bts, err = z.Tolerations[za0013].UnmarshalMsg(bts)
+					bts, err = z.Tolerations[za0015].UnmarshalMsg(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Tolerations", za0013)
+						err = msgp.WrapError(err, "Tolerations", za0015)
 						return
 					}
 				}
@@ -35394,14 +35679,14 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Gang == nil {
 					z.Gang = new(GangConfig)
 				}
-				var zb0016 uint32
-				zb0016, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0018 uint32
+				zb0018, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Gang")
 					return
 				}
-				for zb0016 > 0 {
-					zb0016--
+				for zb0018 > 0 {
+					zb0018--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Gang")
@@ -35434,14 +35719,14 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.DisruptionBudget == nil {
 					z.DisruptionBudget = new(Budget)
 				}
-				var zb0017 uint32
-				zb0017, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0019 uint32
+				zb0019, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "DisruptionBudget")
 					return
 				}
-				for zb0017 > 0 {
-					zb0017--
+				for zb0019 > 0 {
+					zb0019--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "DisruptionBudget")
@@ -35635,6 +35920,22 @@ func (z *TaskGroup) Msgsize() (s int) {
 			s += z.DependsOn[za0011].Msgsize()
 		}
 	}
+	s += 5 + msgp.ArrayHeaderSize
+	for za0012 := range z.Uses {
+		if z.Uses[za0012] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Uses[za0012].Msgsize()
+		}
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0013 := range z.Offers {
+		if z.Offers[za0013] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Offers[za0013].Msgsize()
+		}
+	}
 	s += 11
 	if z.Completion == nil {
 		s += msgp.NilSize
@@ -35642,19 +35943,19 @@ func (z *TaskGroup) Msgsize() (s int) {
 		s += z.Completion.Msgsize()
 	}
 	s += 14 + msgp.ArrayHeaderSize
-	for za0012 := range z.PodAffinities {
-		if z.PodAffinities[za0012] == nil {
+	for za0014 := range z.PodAffinities {
+		if z.PodAffinities[za0014] == nil {
 			s += msgp.NilSize
 		} else {
-			s += z.PodAffinities[za0012].Msgsize()
+			s += z.PodAffinities[za0014].Msgsize()
 		}
 	}
 	s += 12 + msgp.ArrayHeaderSize
-	for za0013 := range z.Tolerations {
-		if z.Tolerations[za0013] == nil {
+	for za0015 := range z.Tolerations {
+		if z.Tolerations[za0015] == nil {
 			s += msgp.NilSize
 		} else {
-			s += z.Tolerations[za0013].Msgsize()
+			s += z.Tolerations[za0015].Msgsize()
 		}
 	}
 	s += 5
@@ -37000,6 +37301,112 @@ func (z *UpdateStrategy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *UpdateStrategy) Msgsize() (s int) {
 	s = 1 + 8 + msgp.DurationSize + 12 + msgp.IntSize + 12 + msgp.StringPrefixSize + len(z.HealthCheck) + 15 + msgp.DurationSize + 16 + msgp.DurationSize + 17 + msgp.DurationSize + 7 + msgp.IntSize + 11 + msgp.BoolSize + 12 + msgp.BoolSize + 6 + msgp.StringPrefixSize + len(z.Order) + 9 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Use) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Namespace == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Variable == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Parts == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Namespace"
+			o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+			o = msgp.AppendString(o, z.Namespace)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Variable"
+			o = append(o, 0xa8, 0x56, 0x61, 0x72, 0x69, 0x61, 0x62, 0x6c, 0x65)
+			o = msgp.AppendString(o, z.Variable)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Parts"
+			o = append(o, 0xa5, 0x50, 0x61, 0x72, 0x74, 0x73)
+			o = msgp.AppendBool(o, z.Parts)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Use) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "Variable":
+			z.Variable, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Variable")
+				return
+			}
+		case "Parts":
+			z.Parts, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Parts")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Use) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 9 + msgp.StringPrefixSize + len(z.Variable) + 6 + msgp.BoolSize
 	return
 }
 

@@ -98,49 +98,6 @@ func (j *Job) DependencyGroups(d *Dependency) []*TaskGroup {
 	return seq.Select(j.TaskGroups, func(g *TaskGroup) bool { return name == "" || g.Name == name })
 }
 
-// GroupsBefore returns the groups of j that group depends on, directly or indirectly, each with its
-// required condition. If two paths reach a group, the shorter one sets the condition.
-func (j *Job) GroupsBefore(group string) map[string]string {
-	out := make(map[string]string)
-	for next := []string{group}; len(next) > 0; {
-		g := j.Group(next[0])
-		next = next[1:]
-		if g == nil {
-			continue
-		}
-		for _, d := range j.DependenciesOf(g) {
-			if !j.IsLocalDependency(d) {
-				continue
-			}
-			for _, t := range j.DependencyGroups(d) {
-				if out[t.Name] == "" {
-					out[t.Name] = d.Asks()
-					next = append(next, t.Name)
-				}
-			}
-		}
-	}
-	return out
-}
-
-// Dependents names up to limit groups of other jobs that depend on j.
-func (j *Job) Dependents(others func(yield func(*Job) bool), limit int) []string {
-	var out []string
-	id := NamespacedID{Namespace: j.Namespace, ID: j.ID}
-	for o := range others {
-		if o.Stop || o.Namespace == j.Namespace && o.ID == j.ID || !o.HasDependencies() {
-			continue
-		}
-		for _, g := range o.TaskGroups {
-			on := func(d *Dependency) bool { return o.DependencyTarget(d) == id }
-			if len(out) < limit && slices.ContainsFunc(o.DependenciesOf(g), on) {
-				out = append(out, GroupKey{o.Namespace, o.ID, g.Name}.text(j))
-			}
-		}
-	}
-	return out
-}
-
 // CheckDependencyCycle refuses a job whose dependencies lead into a cycle. lookup returns nil for a
 // job that does not exist. Such a job is checked when it is registered.
 func (j *Job) CheckDependencyCycle(lookup func(namespace, id string) *Job) error {
@@ -221,11 +178,11 @@ func (s *cycleSearch) along(j *Job, g *TaskGroup) {
 }
 
 func (s *cycleSearch) describeCycle() string {
-	return strings.Join(seq.Map(s.cycle, func(k GroupKey) string { return k.text(s.start) }), " → ")
+	return strings.Join(seq.Map(s.cycle, func(k GroupKey) string { return k.Text(s.start) }), " → ")
 }
 
-// text names a group as seen from a job: web, postgres.db, other/postgres.db.
-func (k GroupKey) text(from *Job) string {
+// Text names a group as seen from a job: web, postgres.db, other/postgres.db.
+func (k GroupKey) Text(from *Job) string {
 	switch {
 	case k.Namespace != from.Namespace:
 		return k.Namespace + "/" + k.Job + "." + k.Group

@@ -16,3 +16,9 @@ const (
 func (d *DrainStrategy) Forced(now time.Time) bool {
 	return d.Deadline < 0 || d.Deadline > 0 && !now.Before(d.ForceDeadline)
 }
+
+// HeedsBudget reports whether a drain, which may be nil, stops an allocation only as its disruption budget allows. For a member of a
+// group that replicates itself, that goes on after the deadline, unless the drain was forced from its start.
+func (d *DrainStrategy) HeedsBudget(a *Allocation, now time.Time) bool {
+	return d != nil && (!d.Forced(now) || d.Deadline > 0 && a.IsMember())
+}

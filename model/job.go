@@ -130,6 +130,8 @@ type TaskGroup struct {
 	Consul                    *Consul
 	PreventRescheduleOnLost   bool
 	DependsOn                 []*Dependency  `msg:",omitempty" json:",omitempty"`
+	Uses                      []*Use         `msg:",omitempty" json:",omitempty"`
+	Offers                    []*Offer       `msg:",omitempty" json:",omitempty"`
 	Completion                *Completion    `msg:",omitempty" json:",omitempty"`
 	PodAffinities             []*PodAffinity `msg:",omitempty" json:",omitempty"`
 	Tolerations               []*Toleration  `msg:",omitempty" json:",omitempty"`
@@ -224,6 +226,8 @@ type StatefulConfig struct {
 	ShrinkWhenHealthy bool `msg:",omitempty" json:",omitempty"`
 	// OnDelete keeps updates from replacing any instance. One that is stopped or lost comes back with the newest version.
 	OnDelete bool `msg:",omitempty" json:",omitempty"`
+	// SelfReplicating says that the instances are members which copy their data among themselves, and need a majority.
+	SelfReplicating bool `msg:",omitempty" json:",omitempty"`
 }
 
 // Restart modes.

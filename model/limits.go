@@ -49,6 +49,31 @@ func (t *Task) hardLimitMB() (mb int64, known bool) {
 	return int64(n), err == nil
 }
 
+// UnstatedMemoryMB is what a container of a Compose file, a manifest or source code reserves if it has no size of its own.
+const UnstatedMemoryMB = 64
+
+// Unsized reports whether the task has that reservation, and may use more.
+func (t *Task) Unsized() bool {
+	if t.Resources == nil || t.Resources.MemoryMB != UnstatedMemoryMB {
+		return false
+	}
+	limit, _ := t.hardLimitMB()
+	return limit == UnlimitedMemory || limit > UnstatedMemoryMB
+}
+
+// HasUnsizedTask reports whether the group, which may be nil, has one.
+func (g *TaskGroup) HasUnsizedTask() bool {
+	return g != nil && slices.ContainsFunc(g.Tasks, (*Task).Unsized)
+}
+
+// MeasuredMB returns the memory that the allocation counts as beyond its reservation.
+func (a *Allocation) MeasuredMB() int64 {
+	if a.AllocatedResources == nil {
+		return 0
+	}
+	return a.AllocatedResources.Shared.MeasuredMB
+}
+
 // AskedMemoryLimitMB returns the memory limit that the task asks for, before the servers cap it, or UnlimitedMemory.
 func (t *Task) AskedMemoryLimitMB() int64 {
 	asked := AllocatedMemoryResources{MemoryMB: int64(t.Resources.MemoryMB)}

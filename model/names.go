@@ -21,7 +21,7 @@ var attributeNames = map[string]map[string]string{
 		"Confined": "", "Settings": "", "ActsFor": "",
 	},
 	"Multiregion":     {"Rollout": ""},
-	"TaskGroup":       {"RestartPolicy": "restart", "ReschedulePolicy": "reschedule"},
+	"TaskGroup":       {"RestartPolicy": "restart", "ReschedulePolicy": "reschedule", "Uses": "uses"},
 	"Constraint":      {"LTarget": "attribute", "RTarget": "value", "Operand": "operator"},
 	"Affinity":        {"LTarget": "attribute", "RTarget": "value", "Operand": "operator"},
 	"Spread":          {"SpreadTarget": "target"},
@@ -51,7 +51,7 @@ var attributeNames = map[string]map[string]string{
 var blockLabels = map[string]string{
 	"TaskGroup": "Name", "Task": "Name", "Port": "Label", "RequestedDevice": "Name", "VolumeRequest": "Name",
 	"Secret": "Name", "Action": "Name", "Dependency": "Name", "MultiregionRegion": "Name", "SpreadTarget": "Value",
-	"ScalingMetric": "Name",
+	"ScalingMetric": "Name", "Use": "Name", "Offer": "Name",
 }
 
 // AttributeName returns the job language's name for a field of a model struct, or "" if job files cannot set it. A

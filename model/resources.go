@@ -161,6 +161,8 @@ type AllocatedSharedResources struct {
 	DiskMB   int64
 	Networks []*NetworkResource
 	Ports    []PortMapping
+	// MeasuredMB is the memory that its unsized tasks were found to use beyond their reservations. Only the scheduler reads it.
+	MeasuredMB int64 `msg:",omitempty" json:",omitempty"`
 }
 
 // PortMapping is one granted port.

@@ -43,6 +43,9 @@ type Service struct {
 	Routes []*Route `msg:",omitempty" json:",omitempty"`
 }
 
+// DefaultVirtualPort is the port at a service's address if its job gives no number.
+const DefaultVirtualPort = 80
+
 // ServiceWeights are an instance's weights for load balancing and DNS SRV records.
 type ServiceWeights struct {
 	Passing int

@@ -43,6 +43,12 @@ func (g *TaskGroup) IsEnvSource() bool {
 // SettingVolume is the kind of a setting that mounts a volume, which all instances of an app share. Its name is the path.
 const SettingVolume = "volume"
 
+// The kinds of the settings that stand for a uses block and an offer block. Their names are those of the blocks.
+const (
+	SettingUses  = "uses"
+	SettingOffer = "offer"
+)
+
 // sharesVolume reports whether a setting has mounted one of a group's volumes for all instances.
 func (j *Job) sharesVolume(g *TaskGroup, r *VolumeRequest) bool {
 	if r.AccessMode == AccessSingleWriter {

@@ -31,7 +31,9 @@ var supported = map[string]string{
 	"TaskGroup": `Name Count Constraints Affinities Spreads Tasks RestartPolicy ReschedulePolicy EphemeralDisk Update Migrate Stateful Networks Meta Services
 		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang
 		DisruptionBudget Scaling Volumes Consul Completion Tolerations PodAffinities
-		NetworkPolicy OnSuccess`,
+		NetworkPolicy OnSuccess Uses Offers`,
+	"Use":                "Name Namespace Variable Parts",
+	"Offer":              "Name Namespaces Variables",
 	"NetworkPolicy":      "Inbound Outbound",
 	"NetworkRules":       "Allow",
 	"NetworkRule":        "Namespace NamespaceLabels Job Group Service Labels CIDR Except Ports",
@@ -53,7 +55,7 @@ var supported = map[string]string{
 	"SpreadTarget":       "Value Percent",
 	"UpdateStrategy":     "Stagger MaxParallel HealthCheck MinHealthyTime HealthyDeadline ProgressDeadline Canary AutoRevert AutoPromote Order OnDelete",
 	"MigrateStrategy":    "MaxParallel MinHealthyTime HealthyDeadline",
-	"StatefulConfig":     "Ordered Partition ShrinkWhenHealthy OnDelete",
+	"StatefulConfig":     "Ordered Partition ShrinkWhenHealthy OnDelete SelfReplicating",
 	"RestartPolicy":      "Interval Attempts Delay Mode RenderTemplates MaxDelay",
 	"ReschedulePolicy":   "Attempts Interval Delay DelayFunction MaxDelay Unlimited",
 	"EphemeralDisk":      "SizeMB Sticky Migrate",

@@ -11,15 +11,15 @@ import (
 // every decision.
 const MaxDependencies = 64
 
-// DependencyProblems validates the dependencies of a canonical job, without reading other jobs.
+// DependencyProblems validates the depends_on, uses and offer blocks of a canonical job, without reading other jobs.
 func (j *Job) DependencyProblems() []Problem {
-	if !j.HasDependencies() {
-		return nil
-	}
 	c := &dependencyChecker{job: j}
 	c.list(JobPath, nil, j.DependsOn)
 	for _, g := range j.TaskGroups {
-		c.list(JobPath.Label("group", g.Name), g, g.DependsOn)
+		p := JobPath.Label("group", g.Name)
+		c.list(p, g, g.DependsOn)
+		c.uses(p, g)
+		c.offers(p, g)
 	}
 	if len(c.problems) == 0 {
 		if err := j.CheckDependencyCycle(func(string, string) *Job { return nil }); err != nil {

@@ -77,7 +77,9 @@ type HostVolume struct {
 	// Epoch increases whenever a copy on another node becomes the primary volume. Data of an older epoch is outdated.
 	Epoch uint64 `msg:",omitempty" json:",omitempty"`
 	// Closed is VolumeMoving or VolumeRestoring while no new allocation may use the volume.
-	Closed      string `msg:",omitempty" json:",omitempty"`
+	Closed string `msg:",omitempty" json:",omitempty"`
+	// Replacement marks the volume of a member that was made when its group had been running already: see EnvReplacement.
+	Replacement bool `msg:",omitempty" json:",omitempty"`
 	CreateIndex uint64
 	CreateTime  int64
 	ModifyIndex uint64

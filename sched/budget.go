@@ -54,8 +54,12 @@ func (p *process) applyStop(s *reconcile.Stop) {
 }
 
 // subjectToBudget reports whether a stop removes a duplicate instance, or one that has handed over, of a group with a disruption budget.
-// Stateful groups are exempt, because two copies of a stateful instance must never run at once.
+// Stateful groups are exempt, because two copies of a stateful instance must never run at once. A member that a drain's deadline
+// would stop is not.
 func (p *process) subjectToBudget(s *reconcile.Stop) bool {
+	if n := p.state.Node(s.Alloc.NodeID); n != nil && s.Description == reconcile.DescMigrating && s.Alloc.IsMember() {
+		return n.DrainStrategy.HeedsBudget(s.Alloc, p.env.Now)
+	}
 	twin := reconcile.IsDuplicate(s.Description) || s.Description == reconcile.DescMigrating && s.Next != ""
 	return twin && !s.Alloc.IsStateful() && p.budgets.Of(s.Alloc.Namespace, s.Alloc.JobID, s.Alloc.TaskGroup) != nil
 }

@@ -104,8 +104,13 @@ func (p *process) placeOldVersions(g *reconcile.Group) *reconcile.Group {
 // noteCramped takes a placement that has failed. If it is the first canary of an automatic order, or of a release that is
 // taken back, the old instance may make room.
 func (p *process) noteCramped(want *reconcile.Place, g *model.TaskGroup) {
-	mayStopFirst := g.Order() == model.OrderAuto || p.env.TakingBack
-	if want.Canary && mayStopFirst && p.deployment.TaskGroups[g.Name].PlacedAllocs == 0 {
+	if p.mayStopFirst(want, g) {
 		p.cramped = append(p.cramped, g.Name)
 	}
+}
+
+// mayStopFirst reports whether a placement is a canary that its deployment can do without.
+func (p *process) mayStopFirst(want *reconcile.Place, g *model.TaskGroup) bool {
+	isAutomatic := g.Order() == model.OrderAuto || p.env.TakingBack
+	return want.Canary && isAutomatic && p.deployment.TaskGroups[g.Name].PlacedAllocs == 0
 }

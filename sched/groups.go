@@ -3,6 +3,7 @@ package sched
 import (
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -86,6 +87,9 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 		}
 		p.setPreference(want, a.Group)
 		choice := p.chooseNode(s, want)
+		if choice == nil {
+			choice = p.whereItRan(s, want, a.Group)
+		}
 		victims := []place.Victim(nil)
 		mayPreempt := yield != nil && !want.StopFirst && !want.Optional
 		if choice == nil && mayPreempt {
@@ -168,6 +172,21 @@ func (p *process) chooseNode(s *place.Selector, want *reconcile.Place) *place.Ch
 		}
 	}
 	return s.Next(want.Avoid)
+}
+
+// whereItRan puts an instance on the node of its last allocation, if only what is used beyond reservations stands in the way. One
+// that would run beside the old one goes there only if that cannot be stopped first.
+func (p *process) whereItRan(s *place.Selector, want *reconcile.Place, g *model.TaskGroup) *place.Choice {
+	if want.Optional || want.OnlyIfBetter || want.SpareAfter > 0 || p.mayStopFirst(want, g) {
+		return nil
+	}
+	if p.newest[g.Name] == nil {
+		seq.Put(&p.newest, g.Name, place.NewestByIndex(p.allocs, g.Name))
+	}
+	if last := p.newest[g.Name][want.Index]; last != nil {
+		return s.PreferByReservation(last.NodeID)
+	}
+	return nil
 }
 
 // rebalanceTarget returns a better node for an instance that is being rebalanced, or nil if it should stay.

@@ -99,6 +99,8 @@ type process struct {
 	board  *place.Board
 	plan   *model.Plan
 	asks   map[askKey]*ask
+	// newest has, by group and index, the allocations on whose nodes an instance fits by its reservation. It is filled on demand.
+	newest map[string]map[int]*model.Allocation
 	failed []*place.Checker // checkers of the groups that could not be fully placed
 	// gangShortfalls describes, for each all-or-nothing group that did not fit, how many of its instances would.
 	gangShortfalls []string
@@ -243,7 +245,7 @@ func (p *process) askOf(job *model.Job, g *model.TaskGroup) *ask {
 	key := askKey{job.Version, g.Name}
 	a := p.asks[key]
 	if a == nil {
-		compiled := place.NewAsk(job, g)
+		compiled := place.NewAsk(job, g).AsMeasured(p.allocs)
 		a = &ask{Ask: compiled, check: p.board.Checker(compiled)}
 		p.asks[key] = a
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/place/rank"
 )
@@ -35,9 +36,9 @@ type Allocations interface {
 // exist.
 type State interface {
 	Allocations
+	links.State
 	// Index returns the index of the newest log entry that the view includes.
 	Index() uint64
-	Job(namespace, id string) *model.Job
 	// EvalsByJob returns all evaluations of a job. The scheduler mainly uses it to reuse a delayed or blocked
 	// evaluation instead of creating another.
 	EvalsByJob(namespace, id string) []*model.Evaluation

@@ -3,11 +3,14 @@ package sched_test
 import (
 	"cmp"
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 	"sort"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
@@ -376,4 +379,8 @@ func (w *world) byShort(short string) string {
 		}
 	}
 	return ""
+}
+
+func (w *world) JobsWithService(namespace, name string) iter.Seq[*model.Job] {
+	return seq.Filter(maps.Values(w.jobs), func(j *model.Job) bool { return j.Namespace == namespace && slices.Contains(j.ServiceNames(), name) })
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -16,12 +17,15 @@ import (
 // serveForecasts sets up what predicts the effects of changes and losses.
 func (s *Server) serveForecasts(srv *rpc.Server) {
 	d := s.deps
+	without := func(ctx context.Context, nodeID string, after time.Duration) (*state.Snapshot, error) {
+		return s.forecasts.Without(ctx, nodeID, after)
+	}
+	s.outlook = outlook.New(outlook.Config{Store: d.Store, Without: without, Place: s.mover.OtherNode, Voters: s.voters, Now: d.Now})
 	s.forecasts = whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
-		Autoscaling: s.scaler.Explain, Usage: s.usage.Latest, Images: s.images, CheckSignatures: s.relay.CheckSignatures,
+		Autoscaling: s.scaler.Explain, Usage: s.usage.Latest, Images: s.images, CheckSignatures: s.relay.CheckSignatures, Outlook: s.outlook,
 	})
 	s.forecasts.Register(srv)
-	s.outlook = outlook.New(outlook.Config{Store: d.Store, Without: s.forecasts.Without, Place: s.mover.OtherNode, Voters: s.voters, Now: d.Now})
 	s.outlook.Register(srv)
 }
 

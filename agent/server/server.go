@@ -322,6 +322,9 @@ func (s *Server) register() {
 	admission.CheckScale = s.objects.CheckScale
 	admission.CheckCopies = s.federation.CheckCopiesAreEmpty
 	admission.CheckDrain = func(ctx context.Context, nodeID string) error { return s.replicas.CheckDrain(ctx, nodeID) } // serveData makes that
+	admission.RegisterWithDatabases = func(ctx context.Context, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
+		return s.settings.RegisterJob(ctx, r)
+	}
 	admit.New(admission).Register(srv)
 	s.serveSettings(srv)
 	s.serveData(srv)

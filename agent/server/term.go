@@ -111,6 +111,8 @@ func (s *Server) leaderTasks() []loop.Task {
 		s.operations.LeaderTask(),
 		s.objects.ReleaseTask(),
 		s.settings.RenewalTask(),
+		s.settings.UsesTask(),
+		s.usage.SizeTask(proposal.Writer{Store: s.deps.Store, Proposer: s.deps.Host}),
 		s.objects.VolumeTrashTask(),
 		loop.Continuous(s.autopilot.Run),
 		loop.Continuous(s.newPuller().Run),

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/overview"
+	"github.com/steppe-project/steppe/model/links"
 )
 
 // SettingCommands lists the commands that show and change an app's settings.
@@ -75,8 +76,8 @@ func services(ctx context.Context, o *base.IO, name string) ([]apps.Service, err
 }
 
 var setCommand = &base.Command{
-	Name: "set", Synopsis: "Change an app's size, volumes, commands, health path or image", Args: "APP", MinArgs: 1, MaxArgs: 1,
-	Long: "Changes only what you name. -image, -volume, -disposable and -stop-timeout also go to the app's other services that run the same image. " +
+	Name: "set", Synopsis: "Change an app's size, volumes, links, commands or image", Args: "APP", MinArgs: 1, MaxArgs: 1,
+	Long: "Changes only what you name. -image, -volume, -uses, -disposable and -stop-timeout also go to the app's other services that run the same image. " +
 		"-image lasts until the next run of the files. " +
 		"Without such options, it shows the present values." + aboutSettings,
 	Example: "steppe set shop -volume /app/media -health /up -start 'node dist/main.js'\n" +
@@ -120,6 +121,12 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 		"Keep this `directory`, or SQLite file, in a volume that all instances and cron jobs share. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.Disposable), "disposable", "Let the files at this `path` end with each instance. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.RemoveVolumes), "remove-volume", "Stop mounting the volume at this `directory`. It keeps its files. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.AddUses), "uses",
+		"Get the address and credentials of this `service` or database, and start after it. Write NAMESPACE/NAME for another team's. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.RemoveUses), "remove-uses", "Stop using this `service` or database. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.AddOffers), "offer", "Let this `namespace` use the app's service. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.OfferVariables), "offer-variable", "Give the app's variable of this `name` to all that use it. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.RemoveOffers), "remove-offer", "Close the service to this `namespace` again. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.Unset), "unset",
 		"Go back to the file's value of a `setting`: image, memory, cpu, cpu-limit, count, autoscale, release, start, build, output, builder, "+
 			"health, port, stop-timeout or disposable. May be repeated.")
@@ -129,6 +136,7 @@ func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error
 	options := []string{
 		"image", "memory", "cpu", "count", "release", "start", "build", "output", "builder", "health", "port", "stop-timeout",
 		"reserve-memory", "cpu-limit", "volume", "remove-volume", "disposable", "unset", "replica", "no-replica",
+		"uses", "remove-uses", "offer", "offer-variable", "remove-offer",
 	}
 	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
@@ -222,6 +230,12 @@ func showServices(ctx context.Context, o *base.IO, name string) error {
 		}
 		for _, v := range seq.Select(s.Volumes, func(v apps.Volume) bool { return v.Source == apps.FromSetting }) {
 			rows = append(rows, []string{s.Name, apps.KindVolume, v.Path})
+		}
+		for _, l := range seq.Select(s.Links, func(l apps.Link) bool { return l.Source == string(links.Uses) }) {
+			rows = append(rows, []string{s.Name, apps.KindUses, o.Name(l.Namespace, l.Name)})
+		}
+		for _, offer := range s.Offers {
+			rows = append(rows, []string{s.Name, apps.KindOffer, strings.Join(slices.Concat(offer.Namespaces, offer.Variables), ", ")})
 		}
 	}
 	if len(rows) > 0 {

@@ -51,6 +51,9 @@ func printConnections(o *base.IO, e *policy.Explanation) {
 		o.Print("%s: from %s to %s, %s", word, name(&c.From), name(&c.To), port)
 		o.Print("  Out of %s: %s", name(&c.From), base.Clean(verdict(&c.From)))
 		o.Print("  Into %s: %s", name(&c.To), base.Clean(verdict(&c.To)))
+		if c.Link != "" {
+			o.Print("\nTo allow it, and to give %s the address: %s", name(&c.From), base.Clean(c.Link))
+		}
 		printLift(o, name(&c.From), &c.From, policy.Outbound)
 		printLift(o, name(&c.To), &c.To, policy.Inbound)
 	}

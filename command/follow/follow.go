@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/verdict/rollout"
 )
 
@@ -296,7 +297,7 @@ func (f *Follower) Read(ctx context.Context) (*rollout.View, error) {
 
 // waits asks the servers what the groups of a blocked job are currently waiting for. It returns nil if the request fails.
 func (f *Follower) waits(ctx context.Context, v *rollout.View) map[string][]string {
-	if _, blocked := rollout.Missing(v); blocked == "" || v.Job == nil || !v.Job.HasDependencies() {
+	if _, blocked := rollout.Missing(v); blocked == "" || !links.HasStated(v.Job) {
 		return nil
 	}
 	e, _, err := f.o.Client.Forecasts().ExplainJob(ctx, f.jobID, f.query())

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -94,9 +95,8 @@ func dependentsFirst(jobs []*model.Job) (ordered []*model.Job) {
 			return
 		}
 		seen[job] = true
-		for i, other := range jobs {
-			isAttached := other.Namespace == job.Namespace && slices.Contains(apps.DatabasesOf(other), job.ID)
-			if isAttached || len(job.Dependents(slices.Values(jobs[i:i+1]), 1)) > 0 {
+		for _, other := range jobs {
+			if links.Follows(other, job) {
 				add(other)
 			}
 		}

@@ -117,6 +117,7 @@ func (d *drain) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("Node %s is being drained, %s", name, limit(spec))
 		if !d.moveVolumes {
 			mentionVolumes(ctx, o, n)
+			warnOfOutages(ctx, o, n, spec)
 		}
 	}
 	if d.detach {

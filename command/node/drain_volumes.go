@@ -3,12 +3,15 @@ package node
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/volume"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/insight"
 )
 
 // drainVolumes follows the host volumes that Steppe made on a draining node.
@@ -90,4 +93,22 @@ func confirmSwitches(ctx context.Context, o *base.IO, n *model.Node, yes bool) (
 		}
 	}
 	return accepted, nil
+}
+
+// forecastPatience is short, because the forecast only adds to the drain.
+const forecastPatience = 3 * time.Second
+
+// warnOfOutages names what a drain's deadline would take down. It says nothing if the forecast is slow, or the token may not ask.
+func warnOfOutages(ctx context.Context, o *base.IO, n *model.Node, spec *model.DrainSpec) {
+	ctx, cancel := context.WithTimeout(ctx, forecastPatience)
+	defer cancel()
+	drain := &insight.Draining{Selection: insight.Selection{Node: n.ID}, Deadline: spec.Deadline, IgnoreSystemJobs: spec.IgnoreSystemJobs}
+	answer, _, err := o.Client.Forecasts().WhatIf(ctx, &insight.Question{Drain: []*insight.Draining{drain}}, nil)
+	if err != nil {
+		return
+	}
+	down := seq.Select(answer.Risks, func(r insight.Risk) bool { return r.Down })
+	for _, text := range seq.Abridge(seq.Map(down, func(r insight.Risk) string { return r.Text }), maxLeft) {
+		o.Say("Warning: after the deadline, %s", base.Clean(text))
+	}
 }

@@ -33,6 +33,7 @@ func (p *printer) answer(a *insight.Answer) {
 	p.nodes("Drained", a.Drained)
 	p.nodes("Added", a.Added)
 	p.total(a)
+	p.risks(a)
 	p.groups(a)
 	p.fates(a)
 	p.full(a)
@@ -85,6 +86,18 @@ func (p *printer) total(a *insight.Answer) {
 		parts = append(parts, "nothing changes")
 	}
 	p.o.Print("Instances: %d stay%s", a.Stays, strings.Join(append([]string{""}, parts...), ", "))
+}
+
+func (p *printer) risks(a *insight.Answer) {
+	if len(a.Risks) > 0 {
+		p.o.Title("What it costs")
+	}
+	for _, r := range a.Risks {
+		p.o.Print("* %s", base.Clean(r.Text))
+		if r.Cure != "" {
+			p.o.Print("  cure: %s", base.Clean(r.Cure))
+		}
+	}
 }
 
 func (p *printer) groups(a *insight.Answer) {

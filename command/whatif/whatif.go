@@ -29,7 +29,7 @@ With -lose any, it says for each machine which apps would be down and what data 
 NODES is a node's name, its id or a prefix of the id; or dc:NAME, pool:NAME or class:NAME; ` +
 		`or a comparison such as meta.rack=r1, attr.cpu.arch!=arm64 or attr.os.version>=22. ` +
 		`If you give several conditions, separated by commas without spaces, a node must meet all of them.
-Exit codes: 0 every instance would be placed, apart from those that are already waiting; 2 some would have to wait for room; 1 an error occurred.`,
+Exit codes: 0 every instance would be placed, apart from those that are already waiting; 2 some would be down, or data lost; 1 an error occurred.`,
 	Example: "steppe whatif -lose any\nsteppe whatif -lose meta.rack=r1\nsteppe whatif -drain node7 -deadline 10m\n" +
 		"steppe whatif -scale web/servers=+20 -add 3:node7\nsteppe whatif -run web.hcl -lose dc:dc2,class:c5",
 	New: func() base.Runner { return &command{} },
@@ -74,7 +74,7 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if !done {
 		(&printer{o, c.Verbose}).answer(a)
 	}
-	if err == nil && waits(a) {
+	if err == nil && (waits(a) || len(a.Risks) > 0) {
 		return &base.Exit{Code: base.ExitPlacement}
 	}
 	return err

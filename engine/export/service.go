@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 )
 
 // composeKeys maps the keys of a container's config to those of a service that take the same values.
@@ -210,6 +211,9 @@ func scriptCheck(t *model.Task) *model.ServiceCheck {
 func (s *service) addDependencies() {
 	for _, name := range apps.DatabasesOf(s.Job) {
 		s.needs[name] = fields{"condition": "service_healthy"}
+	}
+	for _, use := range links.ServiceUses(s.Job, s.Group) {
+		s.leave("%s, which %s uses, and its variables", use.Name, s.name)
 	}
 	for _, d := range s.Job.DependenciesOf(s.Group) {
 		targets := seq.Select(s.units, func(u apps.Unit) bool {

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 )
 
 // TableApps holds the records of apps.
@@ -28,15 +29,11 @@ func (s *Snapshot) Apps(r Range) iter.Seq[*apps.Definition] {
 	return scanNamespaced(appSchema.tree(s, byKey), appKey, r)
 }
 
-// addAppLinks names the links that lead to a job from its app, its process and its databases.
+// addAppLinks names the links that lead to a job from its app and its process.
 func addAppLinks(job *model.Job, add func(linkKind, ...string)) {
 	add(linkApp, apps.NameOf(job))
 	if job.ParentID == "" {
 		add(linkUnit, apps.ServiceSelectors(job)...)
-	}
-	for _, database := range apps.DatabasesOf(job) {
-		add(linkDatabase, database)
-		add(linkTrait, string(DatabaseUser))
 	}
 	if job.Meta[apps.MetaDatabase] != "" {
 		add(linkTrait, string(Database))
@@ -50,7 +47,18 @@ func (s *Snapshot) JobsOfApp(namespace, app string) iter.Seq[*model.Job] {
 
 // JobsUsing yields the jobs to which a database is attached.
 func (s *Snapshot) JobsUsing(namespace, database string) iter.Seq[*model.Job] {
-	return s.linked(linkDatabase, database, namespace)
+	return seq.Filter(s.JobsLinkedTo(links.Target{Namespace: namespace, Job: database}), func(job *model.Job) bool {
+		return job.Namespace == namespace && slices.Contains(apps.DatabasesOf(job), database)
+	})
+}
+
+// DatabaseOf returns the database that a uses block of a namespace's job names, or nil if it names none.
+func (s *Snapshot) DatabaseOf(namespace string, use *model.Use) *model.Job {
+	job := s.Job(namespace, use.Name)
+	if job == nil || job.Meta[apps.MetaDatabase] == "" || cmp.Or(use.Namespace, namespace) != namespace {
+		return nil
+	}
+	return job
 }
 
 // Target returns the jobs of an app.

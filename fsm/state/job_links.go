@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/tree"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
@@ -26,7 +27,7 @@ const (
 	linkUnit
 	linkSet
 	linkService
-	linkDatabase
+	linkProvider
 	linkVolume
 	linkTrait
 )
@@ -36,12 +37,11 @@ type Trait string
 
 // The traits by which JobsWith finds jobs.
 const (
-	// Database is that of the databases that Steppe manages, and DatabaseUser that of the jobs to which one is attached.
-	Database     Trait = "database"
-	DatabaseUser Trait = "database user"
-	Dependent    Trait = "dependent"
-	OnEveryNode  Trait = "on every node"
-	Scalable     Trait = "scalable"
+	// Database is that of the databases that Steppe manages, and User that of the jobs that have a stated link.
+	Database    Trait = "database"
+	User        Trait = "user"
+	OnEveryNode Trait = "on every node"
+	Scalable    Trait = "scalable"
 	// NamesLate is that of jobs with services whose names only a node or a Kubernetes Service can give.
 	NamesLate Trait = "names late"
 	// Tagged jobs have tags for Traefik or Fabio.
@@ -54,13 +54,13 @@ func compareLinks(a, b *jobLink) int {
 }
 
 // linksOf returns the links of a job, which may be nil.
-func linksOf(job *model.Job) (links []jobLink) {
+func linksOf(job *model.Job) (all []jobLink) {
 	if job == nil {
 		return nil
 	}
 	add := func(kind linkKind, names ...string) {
 		for _, name := range names {
-			links = append(links, jobLink{kind, name, job.Namespace, job.ID})
+			all = append(all, jobLink{kind, name, job.Namespace, job.ID})
 		}
 	}
 	addTrait := func(t Trait, has bool) {
@@ -73,7 +73,8 @@ func linksOf(job *model.Job) (links []jobLink) {
 		add(linkSet, set)
 	}
 	add(linkService, seq.Map(job.ServiceNames(), strings.ToLower)...)
-	addTrait(Dependent, job.HasDependencies())
+	add(linkProvider, seq.Map(links.Of(job), func(l links.Link) string { return targetName(l.Target) })...)
+	addTrait(User, links.HasStated(job))
 	addTrait(OnEveryNode, job.OnEveryNode())
 	addTrait(Tagged, tags.Uses(job))
 	for _, g := range job.TaskGroups {
@@ -86,8 +87,8 @@ func linksOf(job *model.Job) (links []jobLink) {
 			addTrait(NamesLate, !final || model.IsPodChecks(name))
 		}
 	}
-	slices.SortFunc(links, func(a, b jobLink) int { return compareLinks(&a, &b) })
-	return slices.Compact(links)
+	slices.SortFunc(all, func(a, b jobLink) int { return compareLinks(&a, &b) })
+	return slices.Compact(all)
 }
 
 // withoutIndex returns the name that the volumes of all instances of a group share.
@@ -121,9 +122,9 @@ func (s *Snapshot) linked(kind linkKind, name, namespace string) iter.Seq[*model
 		return cmp.Or(order, strings.Compare(l.namespace, namespace))
 	}
 	// Like any other iterator, it does not see later writes of a transaction.
-	links, jobs := s.links.Scan(within, nil, false), *jobSchema.tree(s, byKey)
+	found, jobs := s.links.Scan(within, nil, false), *jobSchema.tree(s, byKey)
 	return func(yield func(*model.Job) bool) {
-		for l := range links {
+		for l := range found {
 			job := jobs.Get(func(j *model.Job) int { return comparePair(j.Namespace, j.ID, l.namespace, l.id) })
 			if !yield(job) {
 				return
@@ -155,7 +156,9 @@ func (s *Snapshot) JobsWithVolumes(namespace string) iter.Seq[*model.Job] {
 	return s.JobsWith(VolumeUser, namespace)
 }
 
-// DependentJobs is the same for the trait Dependent.
-func (s *Snapshot) DependentJobs(namespace string) iter.Seq[*model.Job] {
-	return s.JobsWith(Dependent, namespace)
+func targetName(t links.Target) string { return t.Namespace + "/" + t.Service + "/" + t.Job }
+
+// JobsLinkedTo implements links.Index.
+func (s *Snapshot) JobsLinkedTo(t links.Target) iter.Seq[*model.Job] {
+	return s.linked(linkProvider, targetName(t), "")
 }

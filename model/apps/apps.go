@@ -98,6 +98,18 @@ type Service struct {
 	Variables []Variable
 	Domains   []Domain
 	Volumes   []Volume
+	// Links lead to what the service uses. Offers say who else may use it.
+	Links  []Link         `json:",omitempty" msg:",omitempty"`
+	Offers []*model.Offer `json:",omitempty" msg:",omitempty"`
+}
+
+// Link is what a service uses, as package links has it.
+type Link struct {
+	// Source says where it is stated: depends_on, uses, database, forward_auth, template, upstream or network_policy.
+	Source string
+	// Name is that of a job or a service. Jobs are those that provide it, as far as they are in the app's namespace.
+	Namespace, Name string
+	Jobs            []string `json:",omitempty" msg:",omitempty"`
 }
 
 // Variable is an environment variable. The value of a secret is left out.
@@ -194,6 +206,10 @@ type Change struct {
 	AddVolumes, RemoveVolumes []string `json:",omitempty" msg:",omitempty"`
 	// Disposable adds paths whose files may end with each instance, so that a release neither keeps them nor stops for them.
 	Disposable []string `json:",omitempty" msg:",omitempty"`
+	// AddUses and RemoveUses name databases and services, those of another namespace as NAMESPACE/NAME.
+	AddUses, RemoveUses []string `json:",omitempty" msg:",omitempty"`
+	// AddOffers and RemoveOffers are the namespaces that may use the service, and OfferVariables the secrets that its users get.
+	AddOffers, RemoveOffers, OfferVariables []string `json:",omitempty" msg:",omitempty"`
 	// Unset lists names as in Service.Set, whose values return to those of the file.
 	Unset []string
 

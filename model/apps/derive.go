@@ -39,7 +39,7 @@ func Derive(job *model.Job, group, task, id string, command []string) *model.Job
 
 	g := model.NewTaskGroup(out)
 	g.Name, g.Meta, g.Constraints = group, from.Group.Meta, from.Group.Constraints
-	g.Networks, g.NetworkPolicy = from.Group.Networks, from.Group.NetworkPolicy
+	g.Networks, g.NetworkPolicy, g.Uses = from.Group.Networks, from.Group.NetworkPolicy, from.Group.Uses
 	g.RestartPolicy.Attempts, g.ReschedulePolicy.Attempts = 0, 0
 	for _, n := range g.Networks {
 		n.ReservedPorts, n.DynamicPorts, n.Hostname = nil, nil, ""

@@ -54,13 +54,15 @@ func (u Unit) SecretsPath(databases bool) string {
 	return fmt.Sprintf("%s%s-%08x", acl.OwnedVariables(u.Job.ID), name, crc32.ChecksumIEEE([]byte(u.Group.Name+"/"+u.Task.Name)))
 }
 
-// HoldsSettings reports whether a variable is one that SecretsPath names.
+// HoldsSettings reports whether a variable is one that SecretsPath or UsesPath names.
 func HoldsSettings(path string) bool {
-	return strings.Contains(path, "/~secrets-") || HoldsDatabaseURLs(path)
+	return strings.Contains(path, "/~secrets-") || FollowsProvider(path)
 }
 
-// HoldsDatabaseURLs reports whether a variable is one that a rollback leaves as it is.
-func HoldsDatabaseURLs(path string) bool { return strings.Contains(path, "/~databases-") }
+// FollowsProvider reports whether a variable has what a database or a service gives to its user. A rollback leaves it as it is.
+func FollowsProvider(path string) bool {
+	return strings.Contains(path, "/~databases-") || strings.Contains(path, "/~"+usesMark)
+}
 
 // EnvSettings returns the settings of the unit's environment variables.
 func (u Unit) EnvSettings() []*model.Setting {
@@ -199,10 +201,11 @@ func (u Unit) HasVariable(name string) bool {
 }
 
 // WriteTemplate must follow the changes of a unit's variables. It generates the task's last template, whose values override
-// all others. It repeats the plain settings if the file has templates, which would override them.
+// all others. It repeats the plain settings if the file has templates or uses a service, which would override them.
 func (u Unit) WriteTemplate() {
 	var lines []string
-	repeats := len(u.fileTemplates()) > 0
+	given := u.usesLines()
+	repeats := len(u.fileTemplates())+len(given) > 0
 	for _, s := range u.EnvSettings() {
 		if s.Secret {
 			value := fmt.Sprintf("index . %q", s.Name)
@@ -216,10 +219,20 @@ func (u Unit) WriteTemplate() {
 		}
 	}
 	slices.Sort(lines)
+	lines = append(given, lines...)
 	u.Task.Templates = slices.DeleteFunc(u.Task.Templates, isGenerated)
 	if len(lines) > 0 {
 		t := model.NewTemplate()
 		t.DestPath, t.Envvars, t.EmbeddedTmpl = templatePath, true, strings.Join(lines, "")
 		u.Task.Templates = append(u.Task.Templates, t)
+	}
+}
+
+// DropTemplates removes what WriteTemplate has added to a job.
+func DropTemplates(job *model.Job) {
+	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			t.Templates = slices.DeleteFunc(t.Templates, isGenerated)
+		}
 	}
 }

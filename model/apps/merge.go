@@ -153,7 +153,7 @@ func Finish(job *model.Job) {
 // survivesRollback reports whether a setting is no part of a release's code and variables.
 func survivesRollback(s *model.Setting) bool {
 	switch s.Kind {
-	case KindDomain, KindVolume, KindDisposable, KindCount, KindAutoscale:
+	case KindDomain, KindVolume, KindDisposable, KindCount, KindAutoscale, KindUses, KindOffer:
 		return true
 	}
 	return IsRule(s.Kind) || comesFromOutside(s)

@@ -36,6 +36,8 @@ const (
 	KindCompress    = "compression"
 	KindCPULimit    = "cpu-limit"
 	KindDisposable  = "disposable"
+	KindUses        = model.SettingUses
+	KindOffer       = model.SettingOffer
 )
 
 // MaxSettings limits the settings of a job.
@@ -95,6 +97,10 @@ func (u Unit) get(s *model.Setting) string {
 		return ReleaseCommand(u.Job)
 	case KindVolume:
 		return u.getVolume(s.Name)
+	case KindUses:
+		return blockText(u.Group.Use(s.Name))
+	case KindOffer:
+		return blockText(u.Group.Offer(s.Name))
 	case KindDisposable:
 		return u.Task.Meta[MetaDisposable]
 	case KindStart:
@@ -170,6 +176,10 @@ func (u Unit) put(s *model.Setting, value string) {
 		putIf(&u.Job.Meta, MetaRelease, value, value != "")
 	case KindVolume:
 		u.putVolume(s.Name, value)
+	case KindUses:
+		u.Group.Uses = withBlock(u.Group.Uses, u.Group.Use(s.Name), value)
+	case KindOffer:
+		u.Group.Offers = withBlock(u.Group.Offers, u.Group.Offer(s.Name), value)
 	case KindDisposable:
 		putIf(&u.Task.Meta, MetaDisposable, value, value != "")
 	case KindStart:
@@ -197,7 +207,7 @@ func putIf[V any](m *map[string]V, key string, value V, wanted bool) {
 
 // Setting returns one of the unit's settings, or nil.
 func (u Unit) Setting(kind, name string) *model.Setting {
-	ofGroup := kind == KindCount || kind == KindAutoscale || kind == KindDomain || IsRule(kind)
+	ofGroup := kind == KindCount || kind == KindAutoscale || kind == KindDomain || kind == KindUses || kind == KindOffer || IsRule(kind)
 	for _, s := range u.Job.Settings {
 		if s.Kind == kind && s.Name == name && (kind == KindRelease || s.Group == u.Group.Name && (ofGroup || s.Task == u.Task.Name)) {
 			return s

@@ -75,158 +75,183 @@ func (z *Addition) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Answer) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 16
-	// string "Index"
-	o = append(o, 0xde, 0x0, 0x10, 0xa5, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.Index)
-	// string "Lost"
-	o = append(o, 0xa4, 0x4c, 0x6f, 0x73, 0x74)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Lost)))
-	for za0001 := range z.Lost {
-		if z.Lost[za0001] == nil {
+	// check for omitted fields
+	zb0001Len := uint32(17)
+	var zb0001Mask uint32 /* 17 bits */
+	_ = zb0001Mask
+	if z.Risks == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000
+	}
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Index"
+		o = append(o, 0xa5, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.Index)
+		// string "Lost"
+		o = append(o, 0xa4, 0x4c, 0x6f, 0x73, 0x74)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Lost)))
+		for za0001 := range z.Lost {
+			if z.Lost[za0001] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Lost[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Lost", za0001)
+					return
+				}
+			}
+		}
+		// string "Drained"
+		o = append(o, 0xa7, 0x44, 0x72, 0x61, 0x69, 0x6e, 0x65, 0x64)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Drained)))
+		for za0002 := range z.Drained {
+			if z.Drained[za0002] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Drained[za0002].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Drained", za0002)
+					return
+				}
+			}
+		}
+		// string "Added"
+		o = append(o, 0xa5, 0x41, 0x64, 0x64, 0x65, 0x64)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Added)))
+		for za0003 := range z.Added {
+			if z.Added[za0003] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Added[za0003].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Added", za0003)
+					return
+				}
+			}
+		}
+		// string "Groups"
+		o = append(o, 0xa6, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Groups)))
+		for za0004 := range z.Groups {
+			if z.Groups[za0004] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Groups[za0004].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Groups", za0004)
+					return
+				}
+			}
+		}
+		// string "Allocs"
+		o = append(o, 0xa6, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Allocs)))
+		for za0005 := range z.Allocs {
+			if z.Allocs[za0005] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Allocs[za0005].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Allocs", za0005)
+					return
+				}
+			}
+		}
+		// string "Stays"
+		o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x79, 0x73)
+		o = msgp.AppendInt(o, z.Stays)
+		// string "Fates"
+		o = append(o, 0xa5, 0x46, 0x61, 0x74, 0x65, 0x73)
+		o = msgp.AppendInt(o, z.Fates)
+		// string "Before"
+		o = append(o, 0xa6, 0x42, 0x65, 0x66, 0x6f, 0x72, 0x65)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Before)))
+		for za0006 := range z.Before {
+			if z.Before[za0006] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Before[za0006].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Before", za0006)
+					return
+				}
+			}
+		}
+		// string "After"
+		o = append(o, 0xa5, 0x41, 0x66, 0x74, 0x65, 0x72)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.After)))
+		for za0007 := range z.After {
+			if z.After[za0007] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.After[za0007].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "After", za0007)
+					return
+				}
+			}
+		}
+		// string "Brake"
+		o = append(o, 0xa5, 0x42, 0x72, 0x61, 0x6b, 0x65)
+		if z.Brake == nil {
 			o = msgp.AppendNil(o)
 		} else {
-			o, err = z.Lost[za0001].MarshalMsg(o)
+			o, err = z.Brake.MarshalMsg(o)
 			if err != nil {
-				err = msgp.WrapError(err, "Lost", za0001)
+				err = msgp.WrapError(err, "Brake")
 				return
 			}
 		}
-	}
-	// string "Drained"
-	o = append(o, 0xa7, 0x44, 0x72, 0x61, 0x69, 0x6e, 0x65, 0x64)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Drained)))
-	for za0002 := range z.Drained {
-		if z.Drained[za0002] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Drained[za0002].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Drained", za0002)
-				return
+		// string "Moments"
+		o = append(o, 0xa7, 0x4d, 0x6f, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Moments)))
+		for za0008 := range z.Moments {
+			if z.Moments[za0008] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 2
+				// string "At"
+				o = append(o, 0x82, 0xa2, 0x41, 0x74)
+				o = msgp.AppendDuration(o, z.Moments[za0008].At)
+				// string "What"
+				o = append(o, 0xa4, 0x57, 0x68, 0x61, 0x74)
+				o = msgp.AppendString(o, z.Moments[za0008].What)
 			}
 		}
-	}
-	// string "Added"
-	o = append(o, 0xa5, 0x41, 0x64, 0x64, 0x65, 0x64)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Added)))
-	for za0003 := range z.Added {
-		if z.Added[za0003] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Added[za0003].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Added", za0003)
-				return
+		// string "Lasts"
+		o = append(o, 0xa5, 0x4c, 0x61, 0x73, 0x74, 0x73)
+		o = msgp.AppendDuration(o, z.Lasts)
+		// string "Unended"
+		o = append(o, 0xa7, 0x55, 0x6e, 0x65, 0x6e, 0x64, 0x65, 0x64)
+		o = msgp.AppendString(o, z.Unended)
+		// string "MadeOf"
+		o = append(o, 0xa6, 0x4d, 0x61, 0x64, 0x65, 0x4f, 0x66)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.MadeOf)))
+		for za0009 := range z.MadeOf {
+			o = msgp.AppendString(o, z.MadeOf[za0009])
+		}
+		// string "Warnings"
+		o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Warnings)))
+		for za0010 := range z.Warnings {
+			o = msgp.AppendString(o, z.Warnings[za0010])
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "Risks"
+			o = append(o, 0xa5, 0x52, 0x69, 0x73, 0x6b, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Risks)))
+			for za0011 := range z.Risks {
+				o, err = z.Risks[za0011].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Risks", za0011)
+					return
+				}
 			}
 		}
-	}
-	// string "Groups"
-	o = append(o, 0xa6, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Groups)))
-	for za0004 := range z.Groups {
-		if z.Groups[za0004] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Groups[za0004].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Groups", za0004)
-				return
-			}
-		}
-	}
-	// string "Allocs"
-	o = append(o, 0xa6, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Allocs)))
-	for za0005 := range z.Allocs {
-		if z.Allocs[za0005] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Allocs[za0005].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Allocs", za0005)
-				return
-			}
-		}
-	}
-	// string "Stays"
-	o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x79, 0x73)
-	o = msgp.AppendInt(o, z.Stays)
-	// string "Fates"
-	o = append(o, 0xa5, 0x46, 0x61, 0x74, 0x65, 0x73)
-	o = msgp.AppendInt(o, z.Fates)
-	// string "Before"
-	o = append(o, 0xa6, 0x42, 0x65, 0x66, 0x6f, 0x72, 0x65)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Before)))
-	for za0006 := range z.Before {
-		if z.Before[za0006] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Before[za0006].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Before", za0006)
-				return
-			}
-		}
-	}
-	// string "After"
-	o = append(o, 0xa5, 0x41, 0x66, 0x74, 0x65, 0x72)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.After)))
-	for za0007 := range z.After {
-		if z.After[za0007] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.After[za0007].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "After", za0007)
-				return
-			}
-		}
-	}
-	// string "Brake"
-	o = append(o, 0xa5, 0x42, 0x72, 0x61, 0x6b, 0x65)
-	if z.Brake == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Brake.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Brake")
-			return
-		}
-	}
-	// string "Moments"
-	o = append(o, 0xa7, 0x4d, 0x6f, 0x6d, 0x65, 0x6e, 0x74, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Moments)))
-	for za0008 := range z.Moments {
-		if z.Moments[za0008] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			// map header, size 2
-			// string "At"
-			o = append(o, 0x82, 0xa2, 0x41, 0x74)
-			o = msgp.AppendDuration(o, z.Moments[za0008].At)
-			// string "What"
-			o = append(o, 0xa4, 0x57, 0x68, 0x61, 0x74)
-			o = msgp.AppendString(o, z.Moments[za0008].What)
-		}
-	}
-	// string "Lasts"
-	o = append(o, 0xa5, 0x4c, 0x61, 0x73, 0x74, 0x73)
-	o = msgp.AppendDuration(o, z.Lasts)
-	// string "Unended"
-	o = append(o, 0xa7, 0x55, 0x6e, 0x65, 0x6e, 0x64, 0x65, 0x64)
-	o = msgp.AppendString(o, z.Unended)
-	// string "MadeOf"
-	o = append(o, 0xa6, 0x4d, 0x61, 0x64, 0x65, 0x4f, 0x66)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.MadeOf)))
-	for za0009 := range z.MadeOf {
-		o = msgp.AppendString(o, z.MadeOf[za0009])
-	}
-	// string "Warnings"
-	o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Warnings)))
-	for za0010 := range z.Warnings {
-		o = msgp.AppendString(o, z.Warnings[za0010])
 	}
 	return
 }
@@ -603,6 +628,25 @@ func (z *Answer) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Risks":
+			var zb0013 uint32
+			zb0013, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Risks")
+				return
+			}
+			if cap(z.Risks) >= int(zb0013) {
+				z.Risks = (z.Risks)[:zb0013]
+			} else {
+				z.Risks = make([]Risk, zb0013)
+			}
+			for za0011 := range z.Risks {
+				bts, err = z.Risks[za0011].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Risks", za0011)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -694,6 +738,10 @@ func (z *Answer) Msgsize() (s int) {
 	s += 9 + msgp.ArrayHeaderSize
 	for za0010 := range z.Warnings {
 		s += msgp.StringPrefixSize + len(z.Warnings[za0010])
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0011 := range z.Risks {
+		s += z.Risks[za0011].Msgsize()
 	}
 	return
 }
@@ -3830,6 +3878,103 @@ func (z *Remedy) Msgsize() (s int) {
 		}
 	}
 	s += 6 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Risk) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 6
+	// string "Namespace"
+	o = append(o, 0x86, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = msgp.AppendString(o, z.Namespace)
+	// string "App"
+	o = append(o, 0xa3, 0x41, 0x70, 0x70)
+	o = msgp.AppendString(o, z.App)
+	// string "Harm"
+	o = append(o, 0xa4, 0x48, 0x61, 0x72, 0x6d)
+	o = msgp.AppendString(o, z.Harm)
+	// string "Down"
+	o = append(o, 0xa4, 0x44, 0x6f, 0x77, 0x6e)
+	o = msgp.AppendBool(o, z.Down)
+	// string "Text"
+	o = append(o, 0xa4, 0x54, 0x65, 0x78, 0x74)
+	o = msgp.AppendString(o, z.Text)
+	// string "Cure"
+	o = append(o, 0xa4, 0x43, 0x75, 0x72, 0x65)
+	o = msgp.AppendString(o, z.Cure)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Risk) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "App":
+			z.App, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "App")
+				return
+			}
+		case "Harm":
+			z.Harm, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Harm")
+				return
+			}
+		case "Down":
+			z.Down, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Down")
+				return
+			}
+		case "Text":
+			z.Text, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Text")
+				return
+			}
+		case "Cure":
+			z.Cure, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Cure")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Risk) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 4 + msgp.StringPrefixSize + len(z.App) + 5 + msgp.StringPrefixSize + len(z.Harm) + 5 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Text) + 5 + msgp.StringPrefixSize + len(z.Cure)
 	return
 }
 

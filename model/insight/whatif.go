@@ -73,6 +73,17 @@ type Answer struct {
 	Unended  string `json:",omitempty"` // why the simulation stopped early
 	MadeOf   []string
 	Warnings []string
+	// Risks say what the loss or the drain of the nodes costs, as for the loss of any one machine.
+	Risks []Risk `json:",omitempty" msg:",omitempty"`
+}
+
+// Risk is the part of a loss.Risk that a simulation tells.
+type Risk struct {
+	Namespace, App string `json:",omitempty"`
+	Harm           string
+	Down           bool
+	Text           string
+	Cure           string `json:",omitempty"`
 }
 
 // MaxFates limits the instances listed in an answer, so that it fits in a reply.

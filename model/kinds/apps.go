@@ -41,7 +41,8 @@ type Settings struct {
 	UnsetEnv         []string          `json:"unset_env" doc:"Variables of its other files that it does not get."`
 	UnsetDomains     []string          `json:"unset_domains" doc:"Hosts of its other files that are not served."`
 	Autoscale        *Autoscale        `json:"autoscale" doc:"Lets the load choose the count."`
-	Uses             []*Use            `json:"uses" doc:"Attaches the database of this name."`
+	Uses             []*Use            `json:"uses" doc:"Gives it the address and credentials of this database or service, and starts it after that."`
+	Offers           []*Offer          `json:"offer" doc:"Says who may use its service of this name."`
 	Domains          []*Domain         `json:"domain" doc:"Serves it under this host name."`
 	Crons            []*Cron           `json:"cron" doc:"Runs a command on a schedule, with the app's image and variables."`
 }
@@ -59,9 +60,17 @@ type Autoscale struct {
 
 // Use is a block of Settings.
 type Use struct {
-	Name     string `json:"name" is:"label" doc:"The database."`
-	Variable string `json:"variable" doc:"Gets its URL, if that is not to be DATABASE_URL, or REDIS_URL for valkey."`
-	Parts    bool   `json:"parts" doc:"Also gives the URL's parts, such as PGHOST."`
+	Name      string `json:"name" is:"label" doc:"The database or service."`
+	Namespace string `json:"namespace" doc:"That of the service, which must have offered it."`
+	Variable  string `json:"variable" doc:"Gets a database's URL in place of DATABASE_URL, or begins the names of a service's variables."`
+	Parts     bool   `json:"parts" doc:"Also gives the URL's parts, such as PGHOST."`
+}
+
+// Offer is a block of Settings.
+type Offer struct {
+	Name       string   `json:"name" is:"label" doc:"The service."`
+	Namespaces []string `json:"namespaces" doc:"May use it, besides its own."`
+	Variables  []string `json:"variables" doc:"The secrets that its users get."`
 }
 
 // Domain is a block of Settings.

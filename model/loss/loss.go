@@ -11,6 +11,8 @@ const (
 	Replica Source = "replica"
 	Standby Source = "standby"
 	Backup  Source = "backup"
+	// Peers are the other members of a group that replicates itself. The lost one starts empty, and copies from them.
+	Peers Source = "peers"
 	// Empty means that there is no copy, and that the volumes are given up.
 	Empty Source = "empty"
 )

@@ -45,6 +45,11 @@ const (
 	NoBackups Harm = "no backups"
 	NoRoom    Harm = "no room"
 	NoImage   Harm = "no image"
+	// NoVolume is for an instance that cannot leave its volume behind, and NoMajority for a group that replicates itself.
+	NoVolume   Harm = "no volume"
+	NoMajority Harm = "no majority"
+	// NoProvider is for an app that needs something which is down.
+	NoProvider Harm = "no provider"
 	// Attached is for a CSI volume that stays attached to the machine.
 	Attached Harm = "attached"
 	// Recent is the loss of the writes since the last copy, and Total that of all data.

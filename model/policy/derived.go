@@ -10,7 +10,7 @@ import (
 const ClosedName = "namespace/closed"
 
 // DatabaseLabel is the meta key that marks the job of a managed database.
-const DatabaseLabel = "steppe.database"
+const DatabaseLabel = model.MetaDatabase
 
 // Key identifies the policy in the cluster.
 func (p *Policy) Key() string { return p.Namespace + "/" + p.Name }

@@ -32,6 +32,8 @@ type Connection struct {
 	Protocol string
 	// Port is the port on which the destination listens, or 0 if it is dynamic and not assigned yet.
 	Port uint16
+	// Link, if set, says which uses and offer blocks would allow a connection that is refused.
+	Link string `json:",omitempty"`
 }
 
 // Allowed reports whether both ends allow the connection.

@@ -1,6 +1,7 @@
 package reach
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -58,7 +59,7 @@ const anyUpstream = "*"
 
 // Instance describes an allocation for the rules of other instances. It keeps the labels for which keep is true, and those that default rules read.
 func Instance(a *model.Allocation, job *model.Job, keep func(key string) bool) *policy.Instance {
-	i := policy.InstanceOf(a, job, func(key string) bool { return key == MetaNetworks || keep(key) })
+	i := policy.InstanceOf(a, job, func(key string) bool { return key == MetaNetworks || keep(key) && !IsUsesLabel(key) })
 	for _, network := range Networks(job) {
 		if network != Shared {
 			seq.Put(&i.Labels, networkLabel+network, "")
@@ -67,6 +68,9 @@ func Instance(a *model.Allocation, job *model.Job, keep func(key string) bool) *
 	g := job.Group(a.TaskGroup)
 	if g == nil {
 		return i
+	}
+	for _, u := range g.Uses {
+		seq.Put(&i.Labels, labelOf(cmp.Or(u.Namespace, a.Namespace), u.Name), "")
 	}
 	for _, s := range g.EachService {
 		for _, u := range seq.Flatten[map[string]any](s.ConnectPart("SidecarService", "Proxy", "Upstreams")) {

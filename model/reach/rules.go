@@ -23,6 +23,8 @@ type Target struct {
 	*policy.Instance
 	Ports   []Port
 	connect map[int][]string
+	// linked has the rules that follow from its links, by direction.
+	linked [2][]*policy.Rule
 }
 
 // TargetOf describes an allocation of a job with all its labels.
@@ -30,6 +32,7 @@ func TargetOf(a *model.Allocation, job *model.Job) *Target {
 	t := &Target{Instance: Instance(a, job, func(string) bool { return true }), Ports: Ports(a, job)}
 	if g := job.Group(a.TaskGroup); g != nil {
 		t.connect = connectPorts(job, g, t.Ports)
+		t.linked = [2][]*policy.Rule{policy.Inbound: t.fromUsers(job, g), policy.Outbound: t.toProviders(job, g)}
 	}
 	return t
 }
@@ -37,8 +40,16 @@ func TargetOf(a *model.Allocation, job *model.Job) *Target {
 // For returns the policies that restrict one direction of an instance, and their rules. If there are none, it is unrestricted.
 //
 // A written policy replaces the default. That is the networks of a Compose service, and else its namespace, unless the instance is
-// a pod or the namespace is open.
+// a pod or the namespace is open. The rules of its links are added to either.
 func (r Rules) For(t *Target, d policy.Direction) ([]*policy.Policy, []*policy.Rule) {
+	policies, rules := r.withoutLinks(t, d)
+	if len(policies) == 0 {
+		return nil, nil
+	}
+	return policies, append(rules, t.linked[d]...)
+}
+
+func (r Rules) withoutLinks(t *Target, d policy.Direction) ([]*policy.Policy, []*policy.Rule) {
 	policies, rules := r.Policies.For(t.Instance, d)
 	if !r.Boundaries.Closes() {
 		return policies, rules

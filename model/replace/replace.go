@@ -78,7 +78,8 @@ func destructiveGroupFields(g *model.TaskGroup) model.TaskGroup {
 	e.MaxClientDisconnect = 0
 	e.StopAfterClientDisconnect = 0
 	e.PreventRescheduleOnLost = false
-	e.Services, e.Scaling, e.DependsOn = nil, nil, nil
+	e.Services, e.Scaling = nil, nil
+	e.DependsOn, e.Uses, e.Offers = nil, nil, nil
 	e.ShutdownDelay = 0
 	e.MaxRunDuration = 0
 	e.Gang = nil

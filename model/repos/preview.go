@@ -68,7 +68,8 @@ func ForPreview(job *model.Job, ns *tenancy.Namespace, domain string) {
 	}
 	for _, g := range job.TaskGroups {
 		g.NetworkPolicy = nil // policies add up, so any of its own would open the namespace
-		g.Scaling = nil
+		g.Scaling, g.Offers = nil, nil
+		keepUsesInside(job, g)
 		g.Count = min(g.Count, 1)
 		for _, v := range g.Volumes {
 			if !v.IsCSI() {
@@ -87,6 +88,16 @@ func ForPreview(job *model.Job, ns *tenancy.Namespace, domain string) {
 		}
 	}
 	fitRoutes(job, ns, domain)
+}
+
+// keepUsesInside has a group look for its services in its own namespace, and start without those that are not there.
+func keepUsesInside(job *model.Job, g *model.TaskGroup) {
+	optional := strings.FieldsFunc(job.Meta[model.MetaOptional], func(r rune) bool { return r == ',' })
+	for _, u := range g.Uses {
+		u.Namespace = ""
+		seq.AddOnce(&optional, u.Name)
+		job.Meta[model.MetaOptional] = strings.Join(optional, ",")
+	}
 }
 
 // fitRoutes replaces the hosts. Several can become one, such as shop.example.com and the app's automatic name. Of a service's routes

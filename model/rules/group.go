@@ -67,6 +67,8 @@ func (c *checker) exclusiveModes(p model.Path, g *model.TaskGroup) {
 	case g.Stateful != nil && waits:
 		c.add(p.Attr("stateful"), "a group that depends on others cannot be stateful yet",
 			"delete its depends_on, or the stateful block; others may depend on a stateful group")
+	case g.Gang != nil && len(g.Uses) > 0:
+		c.add(p.Attr("gang"), "a group that uses others cannot be a gang yet", "delete its uses blocks, or the gang block")
 	case g.Gang != nil && waits:
 		c.add(p.Attr("gang"), "a group that depends on others cannot be a gang yet", "delete its depends_on, or the gang block; others may depend on a gang")
 	}

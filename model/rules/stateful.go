@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/steppe-project/steppe/model"
@@ -21,6 +22,9 @@ func (c *checker) stateful() {
 			c.add(p.Attr("stateful").Attr("partition"), "must not be negative, but is "+strconv.Itoa(s.Partition),
 				"0 updates all instances, count none")
 		}
+		if s.SelfReplicating {
+			c.members(p, g)
+		}
 		u := g.Update
 		if u == nil {
 			continue
@@ -37,5 +41,27 @@ func (c *checker) stateful() {
 				"max_parallel = "+strconv.Itoa(u.MaxParallel)+" cannot be had of an ordered stateful group: its instances are updated one at a time",
 				"max_parallel = 1, or ordered = false in the stateful block")
 		}
+	}
+}
+
+// members checks a group that replicates itself.
+func (c *checker) members(p model.Path, g *model.TaskGroup) {
+	volumes := g.VolumeRequests()
+	isShared := func(v *model.VolumeRequest) bool { return !v.PerAlloc || !v.Create }
+	if len(volumes) == 0 || slices.ContainsFunc(volumes, isShared) {
+		c.add(p.Attr("stateful").Attr("self_replicating"), "a member needs a volume, and has only volumes of its own that Steppe can make anew",
+			"per_alloc = true and create = true in each volume block")
+	}
+	for _, v := range volumes {
+		if v.Standby || v.AutoPromote {
+			c.add(p.Label("volume", v.Name), "a standby would put old data under a member, which gets its data from the others",
+				"delete standby and auto_promote")
+		}
+	}
+	if !g.BudgetKeepsMajority(g.Count) {
+		c.add(p.Attr("disruption_budget"), "it would let a majority of the members stop", `max_unavailable = 1, or min_available = "51%"`)
+	}
+	if g.Autoscaled() {
+		c.add(p.Attr("scaling"), "the members of a group that replicates itself cannot follow its load", "delete the block")
 	}
 }

@@ -149,4 +149,6 @@ type Reading struct {
 type TaskSample struct {
 	AllocID, Task string
 	Values        Values
+	// Held is the memory in bytes that the kernel cannot take back from the task, so without cached files. It is 0 if unknown.
+	Held int64 `msg:",omitempty"`
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/verdict/exits"
 )
 
@@ -77,7 +77,7 @@ func nodeAhead(a *model.Allocation) time.Duration {
 	return time.Duration(newest - a.ModifyTime)
 }
 
-// excusedUntil returns when the services that a job may need were all steady. Those are its databases and dependencies, and the
+// excusedUntil returns when the services that a job may need were all steady. Those are the ones that it starts after, and the
 // goal's other jobs. One of the latter that fails too is no excuse, or two would excuse each other for ever. A new version is
 // excused only by a service that is both: with any other trouble, the earlier version is the better guess.
 func (j *judge) excusedUntil(job *model.Job) (until time.Time) {
@@ -85,10 +85,9 @@ func (j *judge) excusedUntil(job *model.Job) (until time.Time) {
 	if known, ok := j.excuses[own]; ok {
 		return known
 	}
-	needed := dependenciesOf(job)
-	for _, name := range apps.DatabasesOf(job) {
-		needed = append(needed, model.NamespacedID{Namespace: job.Namespace, ID: name})
-	}
+	needed := seq.Map(links.JobsBefore(j.state, job), func(other *model.Job) model.NamespacedID {
+		return model.NamespacedID{Namespace: other.Namespace, ID: other.ID}
+	})
 	excusing := slices.Concat(needed, j.Jobs)
 	if j.Tolerance == NewVersion {
 		excusing = seq.Select(needed, func(id model.NamespacedID) bool { return slices.Contains(j.Jobs, id) })

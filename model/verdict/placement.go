@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -20,7 +21,8 @@ const placementGrace = 2 * time.Second
 // State is the part of the state that a Goal needs.
 type State interface {
 	Jobs
-	DependentJobs(namespace string) iter.Seq[*model.Job]
+	links.Index
+	JobsWithService(namespace, name string) iter.Seq[*model.Job]
 	EvalsByJob(namespace, id string) iter.Seq[*model.Evaluation]
 }
 

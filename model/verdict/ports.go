@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps/listening"
+	"github.com/steppe-project/steppe/model/links"
 )
 
 // This file is about Compose services without checks, which pass for healthy before they listen.
@@ -42,20 +42,13 @@ func IsCalled(s State, job *model.Job) bool { return isPublished(job) || IsBacke
 
 // IsBackend reports whether a published service of a job's set, such as the app's own nginx, depends on it.
 func IsBackend(s State, job *model.Job) bool {
-	own := model.NamespacedID{Namespace: job.Namespace, ID: job.ID}
-	return seq.Any(s.DependentJobs(job.Namespace), func(caller *model.Job) bool {
-		isSibling := caller.ID != job.ID && caller.Meta[model.MetaSet] == job.Meta[model.MetaSet]
-		return isSibling && isPublished(caller) && slices.Contains(dependenciesOf(caller), own)
+	return slices.ContainsFunc(links.To(s, job), func(l links.Inbound) bool {
+		caller := l.From.Job
+		isSibling := caller.Namespace == job.Namespace && caller.ID != job.ID && caller.Meta[model.MetaSet] == job.Meta[model.MetaSet]
+		return l.Orders() && isSibling && isPublished(caller)
 	})
 }
 
 func isPublished(job *model.Job) bool {
 	return slices.ContainsFunc(job.TaskGroups, listening.IsPublished)
-}
-
-func dependenciesOf(job *model.Job) (ids []model.NamespacedID) {
-	for _, g := range job.TaskGroups {
-		ids = append(ids, seq.Map(job.DependenciesOf(g), job.DependencyTarget)...)
-	}
-	return ids
 }

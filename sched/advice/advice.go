@@ -30,6 +30,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/place/rank"
@@ -128,6 +129,15 @@ type decision struct {
 	allocs map[string][]*model.Allocation // non-terminal allocations, by group
 }
 
+// askOf returns the requirements of one of the job's groups, as the scheduler has them.
+func (d *decision) askOf(g *model.TaskGroup) *place.Ask {
+	ask := place.NewAsk(d.job, g)
+	if !g.HasUnsizedTask() {
+		return ask
+	}
+	return ask.AsMeasured(d.state.AllocsByJob(d.job.Namespace, d.job.ID))
+}
+
 func newDecision(s State, job *model.Job, env sched.Env) *decision {
 	env.Terse, env.Memory = true, new(rank.Pool) // dry runs are sequential, so they can share buffers
 	d := &decision{state: s, job: job, env: env, allocs: make(map[string][]*model.Allocation)}
@@ -162,7 +172,7 @@ func (d *decision) notes() []string {
 			out = append(out, fmt.Sprintf("evaluation %s (%s) waits until %s", short(e.ID), e.TriggeredBy, e.WaitUntil.UTC().Format(time.RFC3339)))
 		case e.Status == model.EvalPending:
 			out = append(out, fmt.Sprintf("evaluation %s (%s) is due", short(e.ID), e.TriggeredBy))
-		case e.Status == model.EvalBlocked && readiness.OnlyDependenciesBlock(e) && !d.job.HasDependencies():
+		case e.Status == model.EvalBlocked && readiness.OnlyDependenciesBlock(e) && !links.HasStated(d.job):
 			out = append(out, fmt.Sprintf("evaluation %s waits for the job's disruption budget, and goes on as soon as that can spare more", short(e.ID)))
 		case e.Status == model.EvalBlocked && readiness.OnlyDependenciesBlock(e):
 			out = append(out, fmt.Sprintf("evaluation %s waits for what the job depends on, and goes on as soon as that is ready", short(e.ID)))
@@ -259,7 +269,7 @@ func short(id string) string { return id[:min(len(id), 8)] }
 
 // group explains one group.
 func (d *decision) group(g *model.TaskGroup) *insight.Group {
-	out, ask := d.tally(g), place.NewAsk(d.job, g)
+	out, ask := d.tally(g), d.askOf(g)
 	d.survey(out, ask)
 	d.choices(out, ask)
 	if n, why := d.heldBack(g, out); n > 0 {

@@ -128,7 +128,7 @@ func (s *search) addTailoredNodes() {
 func (s *search) needs() place.Amounts {
 	var all place.Amounts
 	for _, g := range s.job.TaskGroups {
-		n := place.NewAsk(s.job, g).Needs()
+		n := s.askOf(g).Needs()
 		all.CPU = all.CPU + n.CPU
 		all.Memory = all.Memory + n.Memory
 		all.Disk = all.Disk + n.Disk
@@ -167,7 +167,7 @@ func (s *search) tailored(nodes int, room place.Amounts) *insight.Step {
 		if g != s.group && !s.system() {
 			continue
 		}
-		ask := place.NewAsk(s.job, g)
+		ask := s.askOf(g)
 		z.Drivers = append(z.Drivers, ask.Drivers...)
 		z.Rules = append(z.Rules, ask.Permissions(nil)...)
 		for _, d := range ask.Devices {

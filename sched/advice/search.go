@@ -49,7 +49,7 @@ func (d *decision) Remedies(group string) []*insight.Remedy {
 	if m := d.plan.Eval.FailedTGAllocs[group]; m != nil && m.NodePool == "" {
 		return nil // the group waits for something other than capacity; no node was checked
 	}
-	s := &search{decision: d, group: g, ask: place.NewAsk(d.job, g), missing: d.missing(group)}
+	s := &search{decision: d, group: g, ask: d.askOf(g), missing: d.missing(group)}
 	s.runs = min(maxRuns, max(minRuns, workRows/(1+d.state.Fleet().Len()+placeRows*(s.missing+d.waiting()+d.live()))))
 	s.unready()
 	s.amounts()

@@ -48,6 +48,8 @@ type Ask struct {
 	mean            rank.Mean // the weight that affinities and spreads add to the mean score
 	volumes         claims.Instance
 	ignoresPods     bool
+	measured        int64 // the part of Memory that its instances use beyond their reservation
+	unsized         bool  // it may use much more memory than it asks for, so it goes where most is free
 }
 
 // PortAsk is a port requested by a group or task. Value 0 requests a dynamic port.
@@ -63,7 +65,7 @@ type distinct struct {
 
 // NewAsk compiles the requirements of a job's group.
 func NewAsk(job *model.Job, group *model.TaskGroup) *Ask {
-	a := &Ask{Job: job, Group: group, Pool: job.NodePool, DCs: job.Datacenters}
+	a := &Ask{Job: job, Group: group, Pool: job.NodePool, DCs: job.Datacenters, unsized: group.HasUnsizedTask()}
 	a.Pool = cmp.Or(a.Pool, model.DefaultNodePool)
 	a.addConstraints(job.Constraints, true)
 	a.addConstraints(group.Constraints, false)

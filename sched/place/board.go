@@ -153,7 +153,7 @@ func (b *Board) take(row int32, a *Ask) *Choice {
 	if choice.Resources != nil {
 		b.fleet.bookRow(row, b.fleet.demand(choice.Resources), 1)
 	} else {
-		d := Demand{CPU: a.CPU, Memory: a.Memory, Disk: a.Disk}
+		d := Demand{CPU: a.CPU, Memory: a.Memory, Disk: a.Disk, Measured: a.measured}
 		b.fleet.bookRow(row, &d, 1)
 	}
 	b.countInstance(row, a.Group.Name, 1)

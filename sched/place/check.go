@@ -368,8 +368,8 @@ func isShortage(why string) bool { return why == ReasonDiskFull || why == Reason
 
 // CheckGrant checks that resources which were already assigned (grant) are still free on a node. It returns the
 // name of the resource that is lacking, or "" if they fit. d must be the grant's Demand. It also checks that the
-// granted cores satisfy the group's NUMA policy.
-func (k *Checker) CheckGrant(nodeID string, grant *model.AllocatedResources, d *Demand) string {
+// granted cores satisfy the group's NUMA policy. byReservation is as for Selector.PreferByReservation.
+func (k *Checker) CheckGrant(nodeID string, grant *model.AllocatedResources, d *Demand, byReservation bool) string {
 	row, ok := k.board.fleet.row(nodeID)
 	if !ok {
 		return reasonAbsent
@@ -379,6 +379,7 @@ func (k *Checker) CheckGrant(nodeID string, grant *model.AllocatedResources, d *
 		return reasonAbsent
 	}
 	n := d.need()
+	n.byReservation = byReservation || k.need.byReservation
 	if lack := c.fit(i, &n); lack != "" || numa.Satisfied(c.info[i].numaNodes, k.ask.numaAsks, grant) {
 		return lack
 	}

@@ -14,8 +14,10 @@ type Demand struct {
 	CPU    int64
 	Memory int64
 	Disk   int64
-	Ports  []model.PortMapping // excludes ports that are set to ignore collisions
-	Cores  []uint16
+	// Measured is the part of Memory that is in use beyond the reservation.
+	Measured int64
+	Ports    []model.PortMapping // excludes ports that are set to ignore collisions
+	Cores    []uint16
 	// Devices holds device keys, as defined by package device.
 	Devices []string
 }
@@ -26,7 +28,7 @@ func DemandOf(grant *model.AllocatedResources) Demand {
 	if grant == nil {
 		return d
 	}
-	d.Disk = grant.Shared.DiskMB
+	d.Disk, d.Memory, d.Measured = grant.Shared.DiskMB, grant.Shared.MeasuredMB, grant.Shared.MeasuredMB
 	for _, t := range grant.Tasks {
 		d.CPU += t.Cpu.CpuShares
 		d.Memory += t.Memory.MemoryMB
@@ -49,7 +51,7 @@ func Equal(a, b *model.AllocatedResources) bool {
 		return true
 	}
 	x, y := DemandOf(a), DemandOf(b)
-	return x.CPU == y.CPU && x.Memory == y.Memory && x.Disk == y.Disk &&
+	return x.CPU == y.CPU && x.Memory == y.Memory && x.Measured == y.Measured && x.Disk == y.Disk &&
 		slices.Equal(x.Ports, y.Ports) && slices.Equal(x.Cores, y.Cores) && slices.Equal(x.Devices, y.Devices)
 }
 

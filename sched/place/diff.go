@@ -32,7 +32,7 @@ func Diff(a, b *Fleet) string {
 }
 
 func (c *chunk) describe(i int) string {
-	free := []int64{c.freeCPU[i], c.freeMemory[i], c.freeDisk[i], c.cpu[i], c.memory[i], c.disk[i]}
+	free := []int64{c.freeCPU[i], c.freeMemory[i], c.freeDisk[i], c.measured[i], c.cpu[i], c.memory[i], c.disk[i]}
 	ports, cores := slices.Clone(c.ports(i)), slices.Clone(c.cores(i))
 	return fmt.Sprintf("%s known=%t unready=%q class=%v %v allocs=%d ports=%v cores=%v devices=%v",
 		c.id[i], c.info[i] != nil, c.unready[i], c.class[i], free, c.allocs[i], ports, cores, c.devices(i))

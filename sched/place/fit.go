@@ -37,6 +37,9 @@ type need struct {
 	devices           []device.Ask        // devices still to be chosen
 	deviceKeys        []string            // devices that are already assigned
 	plain             bool                // only CPU, memory and disk are needed
+	// measured is the part of memory that is not reserved. With byReservation, neither that nor the like of other instances counts.
+	measured      int64
+	byReservation bool
 }
 
 func (b *Board) need(a *Ask) need {
@@ -44,12 +47,12 @@ func (b *Board) need(a *Ask) need {
 		b.nodePorts = b.fleet.services.NodePorts()
 	}
 	return need{cpu: a.CPU, memory: a.Memory, disk: a.Disk, cores: a.Cores, numaAsks: a.numaAsks, ports: a.Ports,
-		nodePorts: b.nodePorts, devices: a.Devices, plain: !a.needsOwnGrant()}
+		nodePorts: b.nodePorts, devices: a.Devices, plain: !a.needsOwnGrant(), measured: a.measured, byReservation: a.Job.OnEveryNode()}
 }
 
 func (d *Demand) need() need {
 	return need{cpu: d.CPU, memory: d.Memory, disk: d.Disk, coreIDs: d.Cores, granted: d.Ports, deviceKeys: d.Devices,
-		plain: len(d.Cores)+len(d.Ports)+len(d.Devices) == 0}
+		plain: len(d.Cores)+len(d.Ports)+len(d.Devices) == 0, measured: d.Measured}
 }
 
 // fit returns the first resource of which a node has too little free, or "" if everything fits.
@@ -61,7 +64,11 @@ func (c *chunk) fit(i int, n *need) string {
 		}
 		cpu += int64(n.cores) * c.info[i].coreMHz
 	}
-	if lack := c.fitAmounts(i, cpu, n.memory, n.disk); lack != "" {
+	memory := n.memory
+	if n.byReservation && memory-n.measured <= c.freeMemory[i]+c.measured[i] {
+		memory = 0
+	}
+	if lack := c.fitAmounts(i, cpu, memory, n.disk); lack != "" {
 		return lack
 	}
 	if limit := c.limit[i]; limit > 0 && int(c.allocs[i]) >= limit {

@@ -62,6 +62,7 @@ type chunk struct {
 	freeCPU    [chunkRows]int64
 	freeMemory [chunkRows]int64
 	freeDisk   [chunkRows]int64
+	measured   [chunkRows]int64 // the memory that counts as taken, although nobody has reserved it
 	allocs     [chunkRows]int32
 	exclusive  [chunkRows]*exclusive // nil if none are in use
 }
@@ -221,6 +222,7 @@ func (f *Fleet) bookRow(row int32, d *Demand, sign int64) {
 	c.freeCPU[i] -= sign * d.CPU
 	c.freeMemory[i] -= sign * d.Memory
 	c.freeDisk[i] -= sign * d.Disk
+	c.measured[i] += sign * d.Measured
 	c.allocs[i] += int32(sign)
 	if len(d.Ports) > 0 || len(d.Cores) > 0 || len(d.Devices) > 0 {
 		c.exclusive[i] = bookExclusive(c.exclusive[i], d, int(sign))
@@ -270,7 +272,7 @@ func (f *Fleet) release(row int32) {
 	c, i = f.writeNode(row)
 	delete(f.writeShard(c.id[i]), c.id[i])
 	c.id[i], c.hash[i] = "", 0
-	c.freeCPU[i], c.freeMemory[i], c.freeDisk[i] = 0, 0, 0
+	c.freeCPU[i], c.freeMemory[i], c.freeDisk[i], c.measured[i] = 0, 0, 0, 0
 	c.exclusive[i] = nil
 	f.free = append(f.free[:len(f.free):len(f.free)], row)
 }

@@ -59,7 +59,7 @@ func (b *Board) grant(row int32, a *Ask) *model.AllocatedResources {
 func (b *Board) newGrant(a *Ask, info *nodeInfo) *model.AllocatedResources {
 	g := &model.AllocatedResources{
 		Tasks:  make(map[string]*model.AllocatedTaskResources, len(a.Group.Tasks)),
-		Shared: model.AllocatedSharedResources{DiskMB: a.Disk},
+		Shared: model.AllocatedSharedResources{DiskMB: a.Disk, MeasuredMB: a.measured},
 	}
 	for _, t := range a.Group.Tasks {
 		r := t.Resources

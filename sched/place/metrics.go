@@ -111,7 +111,7 @@ func (s *Selector) meta(row int32) *model.NodeScoreMeta {
 	c, i := s.board.fleet.at(row)
 	v := s.fullScore(row, false)
 	name := scoreBinpack
-	if s.board.set.Spread {
+	if s.spreads() {
 		name = scoreSpread
 	}
 	scores := map[string]float64{name: round(v.packing), scorePeers: round(v.peers), scorePenalty: round(v.penalty)}

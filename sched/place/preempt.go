@@ -160,6 +160,7 @@ func (h harm) less(o harm) bool {
 // victimsAt returns the allocations to preempt so that an instance fits on a node. It returns nil if the instance already fits,
 // or would not fit even with preemption. It leaves the node's free resources unchanged.
 func (y *Preemptor) victimsAt(row int32) []Victim {
+	defer y.k.ignoreMeasured()()
 	if y.k.checkRow(row).kind != kindExhausted {
 		return nil
 	}

@@ -290,7 +290,7 @@ func (s *Selector) score(row int32, avoided bool) score {
 		cpu += int64(s.need.cores) * c.info[i].coreMHz
 	}
 	freeCPU, freeMemory := fraction(c.freeCPU[i]-cpu, c.cpu[i]), fraction(c.freeMemory[i]-s.need.memory, c.memory[i])
-	out := score{packing: rank.Packing(freeCPU, freeMemory, s.board.set.Spread)}
+	out := score{packing: rank.Packing(freeCPU, freeMemory, s.spreads())}
 	n := 1.0
 	total := out.packing
 	if same := s.instances[row]; same > 0 {

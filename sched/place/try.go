@@ -119,7 +119,7 @@ func (a *Ask) With(n Amounts) *Ask {
 	next := *a
 	next.CPU = n.CPU
 	next.Cores = n.Cores
-	next.Memory = n.Memory
+	next.Memory, next.measured = n.Memory, min(a.measured, n.Memory)
 	next.Disk = n.Disk
 	next.numaAsks = numa.AtMost(a.numaAsks, n.Cores)
 	return &next

@@ -1,4 +1,4 @@
-// Package readiness determines which groups of a job are waiting for their dependencies.
+// Package readiness determines which groups of a job are waiting for their dependencies, which are their stated links.
 //
 //   - A group without a live instance waits to start (ToStart) while one of its dependencies is not met.
 //   - A running group waits to be updated (ToUpdate) if the same job update changed a group that it depends on,
@@ -26,12 +26,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -41,7 +41,7 @@ const maxReasons = 8
 
 // State is the part of the cluster state that this package reads.
 type State interface {
-	Job(namespace, id string) *model.Job
+	links.State
 	// AllocsByJob returns all allocations of a job, each with its Job set.
 	AllocsByJob(namespace, id string) []*model.Allocation
 	// LastRun returns the newest child of a periodic job, or nil.
@@ -62,7 +62,7 @@ type Wait struct {
 
 // WaitingGroups returns the groups of a job that are waiting, by name, or nil if there are none.
 func WaitingGroups(s State, job *model.Job, now time.Time) map[string]*Wait {
-	if !job.HasDependencies() || job.Stop || job.IsTemplate() {
+	if !links.HasStated(job) || job.Stop || job.IsTemplate() {
 		return nil
 	}
 	r := &reader{state: s, job: job, now: now}
@@ -133,9 +133,9 @@ func (r *reader) group(g *model.TaskGroup) *Wait {
 		r.updates(w, g)
 		return w
 	}
-	for _, d := range r.job.DependenciesOf(g) {
-		if !r.released(g, d) {
-			r.dependency(w, d)
+	for _, l := range links.Before(r.state, r.job, g) {
+		if l.Dependency == nil || !r.released(g, l.Dependency) {
+			r.link(w, l)
 		}
 	}
 	return w
@@ -152,7 +152,7 @@ func (r *reader) released(g *model.TaskGroup, d *model.Dependency) bool {
 
 // updates adds to w the groups of the same job that must be updated before g.
 func (r *reader) updates(w *Wait, g *model.TaskGroup) {
-	before := r.job.GroupsBefore(g.Name)
+	before := links.GroupsBefore(r.job, g.Name)
 	if len(before) == 0 {
 		return
 	}
@@ -176,8 +176,17 @@ func (r *reader) updates(w *Wait, g *model.TaskGroup) {
 	}
 }
 
-// dependency adds to w a description of each unmet part of a dependency.
-func (r *reader) dependency(w *Wait, d *model.Dependency) {
+// link adds to w what a stated link waits for.
+func (r *reader) link(w *Wait, l links.Link) {
+	if l.Dependency != nil {
+		r.dependency(w, l.Dependency, l.Optional)
+	} else {
+		r.provider(w, l)
+	}
+}
+
+// dependency adds to w a description of each unmet part of a depends_on block.
+func (r *reader) dependency(w *Wait, d *model.Dependency, isOptional bool) {
 	id := r.job.DependencyTarget(d)
 	own := r.job.IsLocalDependency(d)
 	name := r.job.DependencyText(d)
@@ -194,7 +203,6 @@ func (r *reader) dependency(w *Wait, d *model.Dependency) {
 		why = obstacle(target, d)
 	}
 	until := "waits until " + name + " is " + d.Asks()
-	isOptional := d.Name != "" && slices.Contains(strings.Split(r.job.Meta[model.MetaOptional], ","), d.Name)
 	if why != "" {
 		if r.confirmed == nil && !isOptional {
 			w.add(until + ": " + why)
@@ -319,13 +327,14 @@ func LastDependencyChange(s State, job *model.Job, g *model.TaskGroup, begun boo
 			}
 		}
 	}
-	if before := job.GroupsBefore(g.Name); len(before) > 0 {
+	if before := links.GroupsBefore(job, g.Name); len(before) > 0 {
 		look(model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, func(group string) bool { return before[group] != "" })
 	}
-	for _, d := range job.DependenciesOf(g) {
-		name := d.GroupName()
-		if !begun && !job.IsLocalDependency(d) {
-			look(job.DependencyTarget(d), func(group string) bool { return name == "" || name == group })
+	for _, l := range links.Stated(job, g) {
+		for _, p := range l.Providers(s) {
+			if !begun && !l.LeadsTo(job) {
+				look(model.NamespacedID{Namespace: p.Job.Namespace, ID: p.Job.ID}, func(group string) bool { return group == p.Group.Name })
+			}
 		}
 	}
 	if newest == 0 {

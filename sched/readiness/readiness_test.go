@@ -2,12 +2,16 @@ package readiness
 
 import (
 	"fmt"
+	"iter"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -346,4 +350,8 @@ func TestOptionalDependencyIsAwaitedUntilItFails(t *testing.T) {
 			}
 		}
 	}
+}
+
+func (w *world) JobsWithService(namespace, name string) iter.Seq[*model.Job] {
+	return seq.Filter(maps.Values(w.jobs), func(j *model.Job) bool { return j.Namespace == namespace && slices.Contains(j.ServiceNames(), name) })
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -31,9 +32,9 @@ func WaitAfterReboot(s Nodes, job *model.Job, group string, heard func(nodeID st
 		return n != nil && n.Status == model.NodeStatusReady && heard(n.ID) && (n.ReportsFrom == 0 || a.ReportOrder > n.ReportsFrom)
 	}}
 	w := &Wait{}
-	for _, d := range job.DependenciesOf(g) {
-		if d.Asks() != model.ConditionCompleted {
-			r.dependency(w, d)
+	for _, l := range links.Before(s, job, g) {
+		if l.Lasts() {
+			r.link(w, l)
 		}
 	}
 	return w.For

@@ -97,7 +97,7 @@ func (s *Search) Job(job *model.Job) []Move {
 	var out []Move
 	for _, g := range job.TaskGroups {
 		if movable(g) {
-			out = append(out, s.group(board, place.NewAsk(job, g), s.candidates(job, g, allocs), config.WithDefaults())...)
+			out = append(out, s.group(board, place.NewAsk(job, g).AsMeasured(allocs), s.candidates(job, g, allocs), config.WithDefaults())...)
 		}
 	}
 	slices.SortStableFunc(out, func(a, b Move) int { return cmp.Compare(b.Gain(), a.Gain()) })

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -61,7 +62,7 @@ func (r *reconciler) needed() map[string]time.Time {
 			out[a.TaskGroup] = at
 		}
 	}
-	if !job.HasDependencies() {
+	if !links.HasStated(job) {
 		return out
 	}
 	for _, g := range job.TaskGroups {
@@ -69,7 +70,7 @@ func (r *reconciler) needed() map[string]time.Time {
 		if !at.After(r.in.Now) {
 			continue
 		}
-		for name := range job.GroupsBefore(g.Name) {
+		for name := range links.GroupsBefore(job, g.Name) {
 			out[name] = verdict.Later(out[name], at)
 		}
 	}

@@ -66,6 +66,7 @@ func (r *reconciler) stateful(g *model.TaskGroup, allocs []*model.Allocation) *G
 		s.start(i)
 	}
 	s.advance()
+	r.deferForDependencies(out)
 	out.Counts.InPlaceUpdate = uint64(len(out.InPlace))
 	out.Counts.Ignore = uint64(out.Ignored)
 	return out

@@ -39,7 +39,7 @@ func (c *check) voluntary(s *model.PlanStop, a *model.Allocation) bool {
 		return true
 	}
 	n := c.state.Node(a.NodeID)
-	return n != nil && n.DrainStrategy != nil && !n.DrainStrategy.Forced(decidedAt(c.plan))
+	return n != nil && n.DrainStrategy.HeedsBudget(a, decidedAt(c.plan))
 }
 
 // blockedByBudget reports whether a stop must be dropped because its disruption budget can no longer spare the

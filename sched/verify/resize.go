@@ -2,6 +2,7 @@ package verify
 
 import (
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -22,4 +23,13 @@ func (c *check) resize(board *place.Board) {
 			seq.Put(&c.cramped, a.ID, "not enough "+lack)
 		}
 	}
+}
+
+// ranThere reports whether a placement is on the node of its instance's last allocation, where only reservations count.
+func (c *check) ranThere(g *model.PlanGroup, p *model.Placement) bool {
+	if c.newest[g.TaskGroup] == nil {
+		seq.Put(&c.newest, g.TaskGroup, place.NewestByIndex(c.state.AllocsByJob(c.plan.Namespace, c.plan.JobID), g.TaskGroup))
+	}
+	last := c.newest[g.TaskGroup][p.Index]
+	return last != nil && last.NodeID == p.NodeID
 }

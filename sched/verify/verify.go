@@ -59,18 +59,20 @@ const preferenceAttempts = 3
 
 // check is the verification of one plan.
 type check struct {
-	state        sched.State
-	plan         *model.Plan
-	job          *model.Job
-	stale        string // if set, the reason why the whole plan is out of date and nothing may be placed
-	stops        []*model.PlanStop
-	byNext       map[string][]*model.PlanStop // stops by the placement they depend on
-	blocked      map[string]string            // placements whose preemption or stop is no longer allowed, with the reason
-	kept         map[*model.PlanStop]bool     // false for stops that were undone
-	refused      map[*model.Placement]string
-	cramped      map[string]string // allocations that cannot grow in place, with the reason
-	returned     map[string]bool   // allocations that the plan marks lost although their node is up again
-	budgets      *disruption.Ledger
+	state    sched.State
+	plan     *model.Plan
+	job      *model.Job
+	stale    string // if set, the reason why the whole plan is out of date and nothing may be placed
+	stops    []*model.PlanStop
+	byNext   map[string][]*model.PlanStop // stops by the placement they depend on
+	blocked  map[string]string            // placements whose preemption or stop is no longer allowed, with the reason
+	kept     map[*model.PlanStop]bool     // false for stops that were undone
+	refused  map[*model.Placement]string
+	cramped  map[string]string // allocations that cannot grow in place, with the reason
+	returned map[string]bool   // allocations that the plan marks lost although their node is up again
+	budgets  *disruption.Ledger
+	// newest is the result of place.NewestByIndex, by group.
+	newest       map[string]map[int]*model.Allocation
 	blockedNodes map[string]bool // nodes where a budget blocked a stop that has no replacement
 }
 
@@ -358,7 +360,11 @@ func (c *check) place(board *place.Board, k *place.Checker, g *model.PlanGroup, 
 	if e := c.plan.Eval; e != nil && e.Attempts < preferenceAttempts && k.AvoidsNewPod(p.NodeID, c.plan.SnapshotIndex) {
 		return reasonNewPod
 	}
-	if lack := k.CheckGrant(p.NodeID, grant, need); lack != "" {
+	lack := k.CheckGrant(p.NodeID, grant, need, len(p.Preempts) > 0)
+	if lack == place.DimMemory && c.ranThere(g, p) {
+		lack = k.CheckGrant(p.NodeID, grant, need, true)
+	}
+	if lack != "" {
 		return "not enough " + lack
 	}
 	if why := k.Claim(p.NodeID, p.Index); why != "" {

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -169,7 +170,7 @@ func (c *Watch) updated(a, prev *model.Allocation, seen uint64) {
 	if !reconcile.IsUpdate(prev.DesiredDescription) || prev.ClientTerminal() || prev.Job.CreateIndex != a.Job.CreateIndex || a.JobVersion == prev.JobVersion {
 		return
 	}
-	before := a.Job.GroupsBefore(a.TaskGroup)
+	before := links.GroupsBefore(a.Job, a.TaskGroup)
 	for _, g := range a.Job.TaskGroups {
 		old := reconcile.Find(prev.Job, g.Name)
 		if before[g.Name] == "" || old == nil || !reconcile.Changed(prev.Job, a.Job, g.Name) {
@@ -202,7 +203,7 @@ func (c *Watch) stopped(before, after *model.Allocation) {
 		}
 	}
 	for _, g := range job.TaskGroups {
-		if job.GroupsBefore(g.Name)[after.TaskGroup] == "" {
+		if links.GroupsBefore(job, g.Name)[after.TaskGroup] == "" {
 			continue
 		}
 		c.After[2]++

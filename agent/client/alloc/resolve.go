@@ -164,6 +164,9 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 	case s.Headless:
 		out.Route.Instance = a.ID[:min(shortIDLength, len(a.ID))]
 	}
+	if v.of.Group.ReplicatesItself() {
+		seq.AddOnce(&out.Tags, plugins.TagAllPorts)
+	}
 	if len(s.Connect) > 0 {
 		out.note("connect: connections are direct, without mutual TLS")
 	}

@@ -36,6 +36,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 )
 
 const (
@@ -124,9 +125,9 @@ func dependencies(a *msg.AssignedAlloc) []string {
 		return nil
 	}
 	var out []string
-	for _, d := range a.Job.DependenciesOf(g) {
-		if d.Asks() != model.ConditionCompleted {
-			out = append(out, a.Job.DependencyText(d))
+	for _, l := range links.Stated(a.Job, g) {
+		if l.Lasts() {
+			out = append(out, l.Text(a.Job))
 		}
 	}
 	return out

@@ -55,6 +55,8 @@ type compiler struct {
 	byNamespace map[string][]*policy.Instance
 	was, sets   map[string]int
 	taken       map[int]bool
+	// used has the labels of all uses blocks. Most services have no such user, and need no address set for one.
+	used map[string]bool
 	// wasFiltered and filtered are memo.filtered of the last compilation and of this one.
 	wasFiltered, filtered map[side]restriction
 }
@@ -92,6 +94,10 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 	}
 	for _, i := range c.Instances {
 		c.byNamespace[i.Namespace] = append(c.byNamespace[i.Namespace], i)
+		c.noteUses(i)
+	}
+	for _, own := range c.locals {
+		c.noteUses(own.Instance)
 	}
 	for _, position := range c.was {
 		c.taken[position] = true
@@ -111,6 +117,14 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed 
 	return &c.update
 }
 
+func (c *compiler) noteUses(i *policy.Instance) {
+	for label := range i.Labels {
+		if reach.IsUsesLabel(label) {
+			seq.Put(&c.used, label, true)
+		}
+	}
+}
+
 func (c *compiler) filter(own *reach.Target, d policy.Direction) *plugins.Filter {
 	found, known := c.wasFiltered[side{own, d}]
 	if !known {
@@ -125,6 +139,7 @@ func (c *compiler) filter(own *reach.Target, d policy.Direction) *plugins.Filter
 	for _, r := range found.rules {
 		ports := portsOf(r)
 		switch {
+		case reach.IsOfLink(r) && reach.IsUsesLabel(r.Source.Labels) && !c.used[r.Source.Labels]:
 		case r.Machines:
 			f.Rules = append(f.Rules, plugins.FilterRule{Machines: true, Ports: ports})
 		case r.Selector != nil:

@@ -149,7 +149,7 @@ func (s *Sampler) pass(ctx context.Context, now time.Time) usage.Report {
 			sample[usage.NetworkOut] = rates.out
 			delete(networks, t.Network) // tasks that share a network count it once
 		}
-		report.Tasks = append(report.Tasks, usage.TaskSample{AllocID: t.AllocID, Task: t.Name, Values: sample})
+		report.Tasks = append(report.Tasks, usage.TaskSample{AllocID: t.AllocID, Task: t.Name, Values: sample, Held: p.held})
 	}
 	for _, p := range before {
 		p.close()

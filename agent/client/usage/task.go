@@ -42,6 +42,7 @@ type probe struct {
 	cpu, throttled, read, written counter
 	memoryWait, diskWait          counter
 	kills                         int64 // the kills for lack of memory that were passed on
+	held                          int64 // as in usage.TaskSample
 }
 
 // close stops the measurement and resets the probe.
@@ -73,7 +74,7 @@ func (s *Sampler) readGroup(p *probe, t Task, now time.Time, coreMHz float32, sa
 		t.Killed(t.Name, c.OOMKills)
 	}
 	if c.WorkingSet >= 0 {
-		sample[usage.Memory] = float32(c.WorkingSet)
+		sample[usage.Memory], p.held = float32(c.WorkingSet), c.Held
 	}
 }
 
@@ -127,6 +128,7 @@ func (s *Sampler) askDriver(ctx context.Context, p *probe, t Task, now time.Time
 	// Drivers do not report the working set. RSS comes closest, because Usage includes all cached files.
 	if len(u.Memory.Measured) > 0 {
 		sample[usage.Memory] = float32(cmp.Or(u.Memory.RSS, u.Memory.Usage))
+		p.held = int64(u.Memory.RSS)
 	}
 	copy(sample, sample.Checked())
 }

@@ -52,6 +52,8 @@ type Config struct {
 	CheckScale func(context.Context, *state.Snapshot, *fsm.ScaleJob) error
 	// CheckCopies, if set, refuses to delete a namespace that is in use in another region.
 	CheckCopies func(ctx context.Context, namespace string) error
+	// RegisterWithDatabases, if set, takes over the registration of a job whose uses blocks attach or detach a database.
+	RegisterWithDatabases func(context.Context, *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error)
 	// CheckDrain, if set, refuses to drain a node on which a database would lose something.
 	CheckDrain func(ctx context.Context, nodeID string) error
 	// Rehearsal is set if the writes are parts of a larger one, whose effects the caller judges as a whole.

@@ -17,8 +17,10 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/rules"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -31,6 +33,9 @@ var errRegistration = model.Errorf(model.CodeDenied, "job registration, dispatch
 func (h *Handlers) jobRegister(ctx context.Context, sent *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
 	if err := checkWaiting(h.cfg.Store.Snapshot(), sent.Job); err != nil && !h.cfg.Forecast {
 		return nil, err
+	}
+	if h.cfg.RegisterWithDatabases != nil && concernsDatabases(h.cfg.Store.Snapshot(), sent.Job) {
+		return h.cfg.RegisterWithDatabases(ctx, sent)
 	}
 	keeps := sent.KeepScaled || sent.KeepSettings != nil || sent.PreserveCounts || sent.PreserveResources
 	if !keeps || sent.EnforceIndex || sent.Job == nil {
@@ -100,11 +105,12 @@ func (h *Handlers) registration(ctx context.Context, snap *state.Snapshot, r *ms
 	now := snap.Job(job.Namespace, job.ID)
 	notes, err := h.settle(ctx, snap, r, job)
 	if err == nil {
-		err = cmp.Or(checkDatabase(job, now), checkDomains(snap, job), checkSharing(snap, job, now))
+		err = cmp.Or(checkDatabase(job, now), checkDomains(snap, job), checkSharing(snap, job, now), checkLinks(snap, job, now))
 	}
 	if err != nil {
 		return nil, nil, err
 	}
+	apps.WriteUses(job)
 	if r.PreserveCounts {
 		preserveCounts(job, now)
 	}
@@ -426,7 +432,14 @@ const maxDependents = 10
 
 // dependentsOf returns a warning that names the groups of other jobs that depend on a job being stopped.
 func dependentsOf(ctx context.Context, snap *state.Snapshot, job *model.Job) []string {
-	list := job.Dependents(readable(ctx, snap.JobsWith(state.Dependent, "")), maxDependents)
+	who := rpc.PrincipalOf(ctx)
+	var list []string
+	for _, l := range links.To(snap, job) {
+		isOther := l.From.Job != job && !l.From.Job.Stop
+		if l.Orders() && isOther && len(list) < maxDependents && who.May(acl.Namespace, l.User.Namespace, acl.ReadJob) {
+			seq.AddOnce(&list, l.User.Text(job))
+		}
+	}
 	if len(list) == 0 {
 		return nil
 	}
@@ -474,6 +487,9 @@ func (h *Handlers) allocStop(ctx context.Context, r *msg.AllocStopRequest) (*msg
 	a := snap.Alloc(r.AllocID)
 	if a == nil {
 		return nil, model.Errorf(model.CodeNotFound, "alloc not found")
+	}
+	if f := verdict.Indispensable(snap, a, h.cfg.Now()); f.Code != "" {
+		return nil, model.Errorf(model.CodeConflict, "it is not stopped, because %s: first bring the others back; %s", f.Cause, f.Cure)
 	}
 	job := cmp.Or(snap.Job(a.Namespace, a.JobID), a.Job)
 	transition := model.DesiredTransition{Migrate: new(true)}

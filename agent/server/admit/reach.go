@@ -3,11 +3,9 @@ package admit
 import (
 	"context"
 	"fmt"
-	"iter"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -63,10 +61,4 @@ func checkVolume(who *acl.Principal, namespace string, v *model.VolumeRequest) e
 		needs = rpc.Can(acl.HostVolume, acl.MountReadOnly, acl.MountReadWrite)
 	}
 	return needs.Check(who, v.Source)
-}
-
-// readable returns those of some jobs that the caller may read.
-func readable(ctx context.Context, jobs iter.Seq[*model.Job]) iter.Seq[*model.Job] {
-	who := rpc.PrincipalOf(ctx)
-	return seq.Filter(jobs, func(j *model.Job) bool { return who.May(acl.Namespace, j.Namespace, acl.ReadJob) })
 }

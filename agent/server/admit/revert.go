@@ -36,7 +36,7 @@ func revertValues(ctx context.Context, snap *state.Snapshot, c *fsm.RevertJob, t
 	present := snap.Job(target.Namespace, target.ID)
 	for _, path := range seq.SortedKeys(values) {
 		switch then, now := values[path], snap.Variable(target.Namespace, path); {
-		case !apps.Reads(target, path) || apps.HoldsDatabaseURLs(path) || now != nil && model.SameSecret(now.Data, then.Data):
+		case !apps.Reads(target, path) || apps.FollowsProvider(path) || now != nil && model.SameSecret(now.Data, then.Data):
 		case !rpc.PrincipalOf(ctx).MayVariable(target.Namespace, path, acl.Write):
 			warnings = append(warnings, fmt.Sprintf("the variable %s keeps its present values, because this token may not write it", path))
 		case apps.HoldsSourcedValues(path, present, target): // the earlier values may be revoked

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/replica"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/readiness"
@@ -83,6 +84,7 @@ func (w *Dependencies) Observe(changes []state.Change) {
 		case *model.Job:
 			w.touch(jobKey{ID: row.ID, Namespace: row.Namespace})
 			w.touchParent(row)
+			w.touchServices(row)
 		case *model.Allocation:
 			w.touch(jobKey{ID: row.JobID, Namespace: row.Namespace})
 			w.touchParent(row.Job)
@@ -171,6 +173,33 @@ func (w *Dependencies) touchParent(run *model.Job) {
 	}
 }
 
+// serviceKey stands for the jobs that have a service, or will. No job's ID has a space.
+func serviceKey(t links.Target) jobKey {
+	return jobKey{Namespace: t.Namespace, ID: "service " + t.Service}
+}
+
+// touchServices has those who wait for one of a job's services look again which jobs provide it.
+func (w *Dependencies) touchServices(job *model.Job) {
+	if len(w.waiters) == 0 {
+		return
+	}
+	for _, t := range links.Targets(job) {
+		for waiter := range w.waiters[serviceKey(t)] {
+			w.dirty[waiter] = true
+			w.forget(waiter)
+		}
+	}
+}
+
+// awaited returns the keys under which a link's providers change.
+func awaited(snap *state.Snapshot, l links.Link) []jobKey {
+	if l.Service == "" {
+		return []jobKey{{Namespace: l.Namespace, ID: l.Job}}
+	}
+	keys := seq.Map(l.Providers(snap), func(p links.End) jobKey { return jobKey{Namespace: p.Job.Namespace, ID: p.Job.ID} })
+	return append(keys, serviceKey(l.Target))
+}
+
 // findTargets finds the jobs that a waiting job waits for. They always include the job itself.
 func (w *Dependencies) findTargets(k jobKey, job *model.Job, snap *state.Snapshot) {
 	w.forget(k)
@@ -187,9 +216,9 @@ func (w *Dependencies) findTargets(k jobKey, job *model.Job, snap *state.Snapsho
 	targets = slices.Compact(targets)
 	if job != nil {
 		for _, g := range job.TaskGroups {
-			for _, d := range job.DependenciesOf(g) {
-				if t := job.DependencyTarget(d); !slices.Contains(targets, t) {
-					targets = append(targets, t)
+			for _, l := range links.Stated(job, g) {
+				for _, t := range awaited(snap, l) {
+					seq.AddOnce(&targets, t)
 				}
 			}
 		}

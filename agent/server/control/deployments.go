@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -148,7 +149,7 @@ func (p *deploymentPass) isUnplaced(d *model.Deployment) bool {
 		return false
 	}
 	job := p.snap.Job(d.Namespace, d.JobID)
-	return d.HealthIndex == 0 && job.Type != model.JobTypeSystem && !job.HasDependencies()
+	return d.HealthIndex == 0 && job.Type != model.JobTypeSystem && !links.HasStated(job)
 }
 
 // deploymentPass holds the working state of one Step.
@@ -257,7 +258,7 @@ func deadlineText(s *model.DeploymentState) string {
 // waits returns the deployment's groups that wait for dependencies.
 func (p *deploymentPass) waits(d *model.Deployment) map[string]*readiness.Wait {
 	job := p.snap.Job(d.Namespace, d.JobID)
-	if !job.HasDependencies() {
+	if !links.HasStated(job) {
 		return nil
 	}
 	return readiness.WaitingGroups(&fleet.Basis{Snapshot: p.snap}, job, p.now)
@@ -268,7 +269,7 @@ func (p *deploymentPass) waits(d *model.Deployment) map[string]*readiness.Wait {
 func (p *deploymentPass) deadline(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
 	job := p.snap.Job(d.Namespace, d.JobID)
 	g := reconcile.Find(job, name)
-	if g == nil || !job.HasDependencies() {
+	if g == nil || !links.HasStated(job) {
 		return s.RequireProgressBy
 	}
 	since := readiness.LastDependencyChange(&fleet.Basis{Snapshot: p.snap}, job, g, s.PlacedAllocs > 0)

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/trash"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -159,7 +160,6 @@ func (s *gcPass) expireTrash() {
 
 // jobs selects finished jobs for removal. A job is removed with all its evaluations and allocations, or not at all.
 func (s *gcPass) jobs() {
-	awaited := awaitedJobs(s.snap)
 	shown := map[*model.Job]bool{} // the last runs of cron jobs, which come before their runs in the table
 	for job := range s.snap.Jobs(state.Range{}) {
 		if job.ActsFor != nil && job.Periodic != nil {
@@ -167,7 +167,7 @@ func (s *gcPass) jobs() {
 				shown[run] = true
 			}
 		}
-		if job.Periodic != nil && awaited[model.NamespacedID{Namespace: job.Namespace, ID: job.ID}] {
+		if job.Periodic != nil && isAwaited(s.snap, job) {
 			shown[s.snap.LastRun(job)] = true
 		}
 		batch := job.RunsToCompletion()
@@ -175,7 +175,7 @@ func (s *gcPass) jobs() {
 		case job.Status != model.JobStatusDead, shown[job]:
 		case job.IsChild():
 			s.job(job, s.cfg.Job)
-		case batch && !job.Stop && !awaited[model.NamespacedID{Namespace: job.Namespace, ID: job.ID}]:
+		case batch && !job.Stop && !isAwaited(s.snap, job):
 			if age, expires := s.lifetime(job); expires {
 				s.job(job, age)
 			}
@@ -183,19 +183,9 @@ func (s *gcPass) jobs() {
 	}
 }
 
-// awaitedJobs returns the jobs that other jobs depend on. Collecting them would keep their dependents from starting again.
-func awaitedJobs(snap *state.Snapshot) map[model.NamespacedID]bool {
-	awaited := map[model.NamespacedID]bool{}
-	for job := range snap.JobsWith(state.Dependent, "") {
-		for _, g := range job.TaskGroups {
-			for _, d := range job.DependenciesOf(g) {
-				if !job.IsLocalDependency(d) {
-					awaited[job.DependencyTarget(d)] = true
-				}
-			}
-		}
-	}
-	return awaited
+// isAwaited reports whether another job starts after a job. Collecting it would keep that from starting again.
+func isAwaited(snap *state.Snapshot, job *model.Job) bool {
+	return slices.ContainsFunc(links.To(snap, job), func(l links.Inbound) bool { return l.Orders() && l.From.Job != job })
 }
 
 // lifetime returns how long a finished batch job is kept. A job with a tagged version is kept until it is deleted. So is a job

@@ -33,7 +33,10 @@ func Back(snap *state.Snapshot) (*Return, error) {
 		}
 		local.Remove = append(local.Remove, v.ID)
 	}
-	bodies := []fsm.Body{local, &fsm.DropOpenness{}, &fsm.DropAnonymousVolumes{}, &fsm.DropDeclared{}, &fsm.LowerLevel{Level: feature.Previous}}
+	bodies := []fsm.Body{
+		local, &fsm.DropOpenness{}, &fsm.DropAnonymousVolumes{}, &fsm.DropDeclared{}, &fsm.DropMeasured{}, &fsm.DropLinks{},
+		&fsm.LowerLevel{Level: feature.Previous},
+	}
 	if c := snap.BackupConfig(); c != nil && !c.Follows() { // so that the newest backup is one that the previous release can restore
 		next := *c
 		next.Saving.Requested++
@@ -48,6 +51,8 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			"namespaces lose the settings reaches_all, cloud_metadata and public_names, and a later upgrade opens all that lack closed = true",
 			"the cluster forgets which set has applied an object, so -prune removes it only after it has been applied again",
 			"the watches of steppe apply -watch end, with their deploy keys; what they have applied stays",
+			"jobs lose their uses and offer blocks, and with them the connections that only these have opened; databases stay attached",
+			"an instance without a size counts as 64 MB again",
 			"an update empties an image's VOLUME that has no named volume",
 			"an app no longer finds a SQLite file that is kept below " + footprint.KeptFiles + ": first point it to that path",
 			"the start period of a Compose file's health check extends no deadline, until " + feature.PreviousRelease + " has applied the file",
@@ -67,6 +72,7 @@ func Back(snap *state.Snapshot) (*Return, error) {
 			"a service fails over to public addresses, without encryption",
 			"a template prints an empty value for a missing item of a variable",
 			"teammates see the names of other teams' public images, and the last lasting management token can be deleted",
+			"steppe node lost puts a backup under a member of a self-replicating group, and a drain's deadline may take its majority",
 			"forks get the secrets that 0.4.0 has marked as harmless",
 		},
 	}, err

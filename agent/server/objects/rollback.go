@@ -210,7 +210,7 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 	}
 	values := apps.FirstValues(since)
 	for _, path := range seq.SortedKeys(values) {
-		if !apps.HoldsDatabaseURLs(path) && slices.ContainsFunc(p.write.Jobs, func(r msg.JobRegisterRequest) bool { return apps.Reads(r.Job, path) }) {
+		if !apps.FollowsProvider(path) && slices.ContainsFunc(p.write.Jobs, func(r msg.JobRegisterRequest) bool { return apps.Reads(r.Job, path) }) {
 			if err := h.planVariable(ctx, snap, p, jobs, values[path]); err != nil {
 				return nil, err
 			}

@@ -1,6 +1,8 @@
 package proposal
 
 import (
+	"cmp"
+
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -12,7 +14,12 @@ func CheckScaling(snap *state.Snapshot, job *model.Job, group string, count int)
 	if err := scalable(snap, job, group, count); err != nil {
 		return err
 	}
-	return checkScaledSize(job, group, count)
+	g := job.Group(group)
+	if g.ReplicatesItself() && !g.BudgetKeepsMajority(count) {
+		return model.Errorf(model.CodeConflict, "with %d members, the disruption_budget of group %q would let a majority stop: change both in its file",
+			count, group)
+	}
+	return cmp.Or(g.CheckMembers(count), checkScaledSize(job, group, count))
 }
 
 // checkScaledSize refuses a count that makes the job too large. Scaling down is always allowed.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 const (
@@ -41,7 +43,14 @@ func (h *Handlers) choose(ctx context.Context, run *operations.Run, p *progress)
 	snap := run.Snapshot()
 	allocs := p.remaining(snap, run.Namespace)
 	p.Attempts = nil
-	for _, a := range allocs[:min(len(allocs), p.Size)] {
+	batch := allocs[:min(len(allocs), p.Size)]
+	if i := slices.IndexFunc(batch, (*model.Allocation).IsMember); i >= 0 { // members go one by one
+		batch = batch[:i+1]
+		if f := verdict.Indispensable(snap, batch[i], h.cfg.Now()); f.Code != "" {
+			return p.failure(p.Begun, fmt.Errorf("%s: first bring the others back; %s", f.Cause, f.Cure))
+		}
+	}
+	for _, a := range batch {
 		p.Attempts, p.Last = append(p.Attempts, p.attemptFor(snap, a, p.methodFor(snap, a))), new(p.positionOf(a))
 	}
 	p.Begun += len(p.Attempts)

@@ -222,10 +222,8 @@ func (s *service) privileges() {
 }
 
 const (
-	// unstatedMemory is what the scheduler counts, in MB, for a service that reserves nothing.
-	unstatedMemory = 64
-	leastMemory    = 10
-	noMemoryLimit  = -1
+	leastMemory   = 10
+	noMemoryLimit = -1
 	// usualCPU, a task's default in MHz, corresponds to Docker's default of usualShares CPU shares.
 	usualCPU, usualShares = 100, 1024
 )
@@ -240,7 +238,7 @@ func megabytes(n types.UnitBytes) int64 {
 func (s *service) resources() {
 	limits, reserved := cmp.Or(s.Deploy.Resources.Limits, &types.Resource{}), cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
 	limit := megabytes(cmp.Or(limits.MemoryBytes, s.MemLimit))
-	memory := cmp.Or(megabytes(cmp.Or(reserved.MemoryBytes, s.MemReservation)), unstatedMemory)
+	memory := cmp.Or(megabytes(cmp.Or(reserved.MemoryBytes, s.MemReservation)), model.UnstatedMemoryMB)
 	if limit == 0 || limit > memory {
 		s.config.Set("memory_hard_limit", cmp.Or(limit, noMemoryLimit))
 	} else {

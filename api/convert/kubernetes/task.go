@@ -12,16 +12,15 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/devicename"
 	"github.com/steppe-project/steppe/model/podname"
 )
 
 const (
-	mebibyte = 1 << 20
-	// unstatedMemory is what the scheduler counts, in MB, for a container that asks for nothing.
-	unstatedMemory = 64
-	leastMemory    = 10
-	noMemoryLimit  = -1
+	mebibyte      = 1 << 20
+	leastMemory   = 10
+	noMemoryLimit = -1
 )
 
 // task holds the state of converting one container to a task.
@@ -287,7 +286,7 @@ func (t *task) resources() {
 		b.Set("cpu_limit", convert.CPULimit(int64(cpuLimit+overhead.CPU)))
 	}
 	memory, limit := t.amounts(r, "memory", mebibyte)
-	memory = max(leastMemory, cmp.Or(memory, min(limit, unstatedMemory), unstatedMemory))
+	memory = max(leastMemory, cmp.Or(memory, min(limit, model.UnstatedMemoryMB), model.UnstatedMemoryMB))
 	memory += overhead.MemoryMB
 	if limit > 0 {
 		limit += overhead.MemoryMB

@@ -9,13 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Counters is one reading of a Meter. A negative value means that it was not measured. All fields except WorkingSet are
-// cumulative since the cgroup was created.
+// Counters is one reading of a Meter. A negative value means that it was not measured. All fields except WorkingSet and Held
+// are cumulative since the cgroup was created.
 type Counters struct {
 	CPU, Throttled time.Duration
 	// WorkingSet is the bytes of memory in use, less the inactive file cache, which the kernel takes back before it
 	// kills a process.
-	WorkingSet    int64
+	WorkingSet int64
+	// Held is WorkingSet less the active file cache too.
+	Held          int64
 	Read, Written int64
 	// MemoryWait and DiskWait are the time for which some process was stalled. Only version 2 has them.
 	MemoryWait, DiskWait time.Duration
@@ -97,9 +99,9 @@ func (m *Meter) Read(buf []byte) (c Counters, ok bool) {
 	c.OOMKills = lineValue(read(m.memoryEvents), "oom_kill ")
 	c.MemoryWait = stalled(read(m.memoryPressure))
 	c.DiskWait = stalled(read(m.ioPressure))
-	inactive := "inactive_file "
+	inactive, active := "inactive_file ", "active_file "
 	if m.version == V1 {
-		inactive = "total_inactive_file "
+		inactive, active = "total_inactive_file ", "total_active_file "
 		c.CPU = time.Duration(number(read(m.cpu)))
 		c.Throttled = time.Duration(lineValue(read(m.cpuStat), "throttled_time "))
 		devices := read(m.io)
@@ -114,7 +116,9 @@ func (m *Meter) Read(buf []byte) (c Counters, ok bool) {
 		c.Read, c.Written = ioBytes(read(m.io), " rbytes=", " wbytes=")
 	}
 	if c.WorkingSet > 0 {
-		c.WorkingSet = max(0, c.WorkingSet-max(0, lineValue(read(m.memoryStat), inactive)))
+		stat := read(m.memoryStat)
+		c.WorkingSet = max(0, c.WorkingSet-max(0, lineValue(stat, inactive)))
+		c.Held = max(0, c.WorkingSet-max(0, lineValue(stat, active)))
 	}
 	return c, c.CPU >= 0 || c.WorkingSet >= 0
 }

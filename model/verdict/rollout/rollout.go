@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -211,8 +212,8 @@ func waitsForOwnGroups(job *model.Job, missing map[string]*model.AllocationMetri
 		if m == nil {
 			continue
 		}
-		other := func(d *model.Dependency) bool { return !job.IsLocalDependency(d) }
-		if len(m.Waits) == 0 || len(m.Remedies) > 0 || slices.ContainsFunc(job.DependenciesOf(g), other) {
+		other := func(l links.Link) bool { return !l.LeadsTo(job) }
+		if len(m.Waits) == 0 || len(m.Remedies) > 0 || slices.ContainsFunc(links.Stated(job, g), other) {
 			return false
 		}
 	}

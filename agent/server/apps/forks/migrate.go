@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -63,9 +64,7 @@ func (h *Handlers) migrate(ctx context.Context, run *operations.Run, p *plan) er
 // newDependencies returns the services that come with a deploy, and that its migration may need, such as a queue.
 func newDependencies(snap *state.Snapshot, jobs []*model.Job) []*model.Job {
 	return seq.Select(jobs, func(job *model.Job) bool {
-		isNeeded := func(other *model.Job) bool {
-			return slices.ContainsFunc(other.DependsOn, func(d *model.Dependency) bool { return d.Job == job.ID })
-		}
+		isNeeded := func(other *model.Job) bool { return links.Follows(other, job) }
 		return snap.Job(job.Namespace, job.ID) == nil && !apps.RunsOnce(job) && slices.ContainsFunc(jobs, isNeeded)
 	})
 }

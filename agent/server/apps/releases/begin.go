@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -186,7 +187,7 @@ func (c *Change) CommandJobs() (jobs []*model.Job, err error) {
 			return nil, model.Errorf(model.CodeConflict, "the release command of %q runs as the job %q, and another job has that name: rename one", job.ID, id)
 		}
 		unshared := slices.DeleteFunc(apps.UnsharedVolumes(commandGroup(job)), apps.IsKeptLabel) // the command has never had those
-		if len(unshared) > 0 && len(apps.DatabasesOf(job)) == 0 && !job.HasDependencies() {
+		if len(unshared) > 0 && !links.HasStated(job) {
 			return nil, model.Errorf(model.CodeInvalid, "the release command of %q would run without the volume %s, which only one instance may use: "+
 				"run it when the service starts instead", job.ID, listed(unshared))
 		}

@@ -147,7 +147,7 @@ func (c *Change) CheckDatabaseNames() error {
 
 // hidings finds the services that a job's search domains put before its databases.
 func hidings(snap *state.Snapshot, namespace string) (found []hiding) {
-	for job := range snap.JobsWith(state.DatabaseUser, namespace) {
+	for job := range snap.JobsWith(state.User, namespace) {
 		for _, database := range apps.DatabasesOf(job) {
 			for _, domain := range job.SearchDomains() {
 				for other := range snap.JobsWithService(namespace, database+"."+domain) {

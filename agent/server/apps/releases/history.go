@@ -150,7 +150,7 @@ func (h *History) next() int {
 func (h *History) matches(snap *state.Snapshot, r *apps.Record) bool {
 	otherCode := func(job *model.Job) bool { return !apps.RunsOnce(job) && Replaces(r.Job(job.ID), job) }
 	otherValue := func(v *model.SealedVariable) bool {
-		if apps.HoldsDatabaseURLs(v.Path) { // a new password is no release, and no rollback takes it back
+		if apps.FollowsProvider(v.Path) { // a new password is no release, and no rollback takes it back
 			return false
 		}
 		now := snap.Variable(v.Namespace, v.Path)

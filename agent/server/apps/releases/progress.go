@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -279,15 +280,7 @@ func (p *pass) placement(job *model.Job, live []*model.Allocation) *failure {
 	return nil
 }
 
-// dependencies returns the other jobs of its namespace that a job depends on.
-func dependencies(snap *state.Snapshot, job *model.Job) (jobs []*model.Job) {
-	for _, g := range job.TaskGroups {
-		for _, d := range job.DependenciesOf(g) {
-			id := job.DependencyTarget(d)
-			if other := snap.Job(id.Namespace, id.ID); other != nil && id.Namespace == job.Namespace && id.ID != job.ID {
-				jobs = append(jobs, other)
-			}
-		}
-	}
-	return jobs
+// dependencies returns the other jobs of its namespace after which a job starts.
+func dependencies(snap *state.Snapshot, job *model.Job) []*model.Job {
+	return seq.Select(links.JobsBefore(snap, job), func(other *model.Job) bool { return other.Namespace == job.Namespace })
 }

@@ -97,7 +97,7 @@ func (p *pass) dropped() (list []string) {
 
 // isOwnValue reports whether a variable is one that a rollback would bring back.
 func (p *pass) isOwnValue(prior apps.Prior) bool {
-	return slices.Contains(p.Work.Paths, prior.Name) && !apps.HoldsDatabaseURLs(prior.Name)
+	return slices.Contains(p.Work.Paths, prior.Name) && !apps.FollowsProvider(prior.Name)
 }
 
 // closePorts stops a project whose first release has failed, if it is open on the nodes' addresses: its author believes that nothing

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -209,12 +210,9 @@ func (p *pass) excuse(f *failure, r *apps.Record) (excuse string, known bool) {
 	return "", known
 }
 
-// backing returns the services that a job may need: its databases, its dependencies, and those of its app that run other images.
+// backing returns the services that a job may need: those that it starts after, and those of its app that run other images.
 func (p *pass) backing(job *model.Job) []*model.Job {
-	list := dependencies(p.snap, job)
-	for _, id := range apps.DatabasesOf(job) {
-		list = append(list, p.snap.Job(p.Namespace, id))
-	}
+	list := links.JobsBefore(p.snap, job)
 	own := seq.SortedKeys(imagesOf(job, nil))
 	for _, id := range p.Work.Working {
 		if other := p.snap.Job(p.Namespace, id); other != nil && verdict.Desired(other) > 0 && !slices.Equal(own, seq.SortedKeys(imagesOf(other, nil))) {
@@ -222,7 +220,7 @@ func (p *pass) backing(job *model.Job) []*model.Job {
 		}
 	}
 	return seq.Select(list, func(other *model.Job) bool {
-		return other != nil && !apps.RunsOnce(other) && !other.IsTemplate() && !other.AllIdle()
+		return !apps.RunsOnce(other) && !other.IsTemplate() && !other.AllIdle()
 	})
 }
 

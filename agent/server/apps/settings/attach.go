@@ -87,6 +87,9 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 	}
 	parts[name] = ""
 	for _, u := range units {
+		if isStated(u, r.Name) {
+			return errStated(u, r.Name)
+		}
 		for _, variable := range seq.SortedKeys(parts) {
 			switch s := cmp.Or(u.Setting(apps.KindEnv, variable), &model.Setting{}); {
 			case s.Database == r.Name || !u.HasVariable(variable):
@@ -160,6 +163,9 @@ func (d *draft) detach(database string) error {
 	}
 	for _, u := range units {
 		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database }) {
+			if isStated(u, database) {
+				return errStated(u, database)
+			}
 			if u.Job.Stop && !slices.ContainsFunc(d.app.Jobs, isStarted) {
 				return errStopped(u.Job)
 			}

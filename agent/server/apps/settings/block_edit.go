@@ -5,7 +5,6 @@ package settings
 import (
 	"cmp"
 	"context"
-	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -22,7 +21,6 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
-	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // grantAll gives the services of a job their wishes. If that changes no setting, the caller should go on with the job as it was,
@@ -114,6 +112,8 @@ func (w *wish) owns(s *model.Setting) bool {
 	switch s.Kind {
 	case apps.KindVolume:
 		return slices.Contains(w.own.Volumes, s.Name)
+	case apps.KindUses:
+		return slices.ContainsFunc(w.own.Uses, func(use *kinds.Use) bool { return use.Name == s.Name })
 	case apps.KindStopTimeout:
 		return w.own.StopTimeout != 0
 	case apps.KindDisposable:
@@ -190,44 +190,24 @@ func sameEntry[V comparable](a, b map[string]V, key string) bool {
 }
 
 func (d *draft) grantUses(ctx context.Context, u apps.Unit, w *wish) error {
-	type link struct{ database, part string }
-	wanted := map[string]link{}
-	for _, use := range w.Uses {
-		job := d.snap.Job(d.namespace, use.Name)
-		if job == nil || !verdict.IsDatabase(job) {
-			return model.Errorf(model.CodeNotFound, "uses %.70q: the namespace has no such database: add a database block", use.Name)
-		}
-		parts := map[string]string{cmp.Or(use.Variable, UsualVariable(job)): ""}
-		if use.Parts {
-			maps.Copy(parts, engines[job.Meta[apps.MetaDatabase]].parts)
-		}
-		for name, part := range parts {
-			if other, taken := wanted[name]; taken && other.database != use.Name {
-				return invalid("the databases %s and %s would both be %s: give one of them a variable", other.database, use.Name, name)
+	for _, s := range seq.Select(u.Settings(), func(s *model.Setting) bool { return s.Kind == apps.KindUses || s.Kind == apps.KindOffer }) {
+		u.Unset(s)
+	}
+	var databases []*model.Use
+	for _, wanted := range w.Uses {
+		switch use := kinds.Copy(&model.Use{}, wanted); {
+		case d.snap.DatabaseOf(d.namespace, use) == nil:
+			if err := d.use(u, use); err != nil {
+				return err
 			}
-			wanted[name] = link{use.Name, part}
+		case !isStated(u, use.Name):
+			databases = append(databases, use)
 		}
 	}
-	for _, s := range u.EnvSettings() {
-		switch want, isWanted := wanted[s.Name]; {
-		case s.Database != "" && want == link{s.Database, s.Part}:
-			delete(wanted, s.Name)
-		case s.Database != "" || isWanted:
-			d.secretsOf(u, s.Database != "")
-			u.Unset(s)
-		}
+	for _, offer := range w.Offers {
+		u.SetOffer(kinds.Copy(&model.Offer{}, offer))
 	}
-	for _, name := range seq.SortedKeys(wanted) {
-		engine, err := d.engineOf(wanted[name].database)
-		if err := cmp.Or(err, apps.CheckEnv(name, "")); err != nil {
-			return err
-		}
-		database := &apps.NewDatabase{Engine: engine, Name: wanted[name].database}
-		if err := d.link(ctx, []apps.Unit{u}, database, map[string]string{name: wanted[name].part}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return d.attachExactly(ctx, u, databases, func(database string) bool { return !isStated(u, database) })
 }
 
 func (d *draft) grantVolumes(ctx context.Context, u apps.Unit, w *wish) error {

@@ -91,6 +91,7 @@ func FileJob(snap *state.Snapshot, stored *model.Job) *model.Job {
 	job.Settings = nil
 	apps.SetRevision(job, "")
 	apps.Finish(job)
+	apps.DropTemplates(job)
 	return job
 }
 
@@ -209,6 +210,8 @@ func (d *draft) settingsOf(ctx context.Context, u apps.Unit) *kinds.Settings {
 			if !isKept(u, s) {
 				out.Volumes = append(out.Volumes, s.Name)
 			}
+		case apps.KindOffer:
+			out.Offers = append(out.Offers, kinds.Copy(&kinds.Offer{}, u.Group.Offer(s.Name)))
 		case apps.KindDomain:
 			if !slices.Contains(u.Hosts(), s.Name) {
 				out.UnsetDomains = append(out.UnsetDomains, s.Name)
@@ -284,7 +287,10 @@ func (d *draft) describeVariable(ctx context.Context, u apps.Unit, s *model.Sett
 
 func (d *draft) usesOf(u apps.Unit) []*kinds.Use {
 	uses := map[string]*kinds.Use{}
-	for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database != "" }) {
+	for _, use := range seq.Select(u.Group.Uses, func(use *model.Use) bool { return u.Setting(apps.KindUses, use.Name) != nil }) {
+		uses[use.Name] = kinds.Copy(&kinds.Use{}, use)
+	}
+	for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database != "" && !isStated(u, s.Database) }) {
 		use := cmp.Or(uses[s.Database], &kinds.Use{Name: s.Database})
 		uses[s.Database] = use
 		engine := cmp.Or(d.snap.Job(d.namespace, s.Database), &model.Job{}).Meta[apps.MetaDatabase]

@@ -37,23 +37,27 @@ func variables(c *apps.Change) int { return len(variableNames(c)) }
 
 func paths(c *apps.Change) int { return len(c.AddVolumes) + len(c.RemoveVolumes) + len(c.Disposable) }
 
+func linkNames(c *apps.Change) []string {
+	return slices.Concat(c.AddUses, c.RemoveUses, c.AddOffers, c.RemoveOffers, c.OfferVariables)
+}
+
 // setsOne reports whether a change has a setting that is for a single service.
 func setsOne(c *apps.Change) bool {
 	setsDomains := len(c.AddDomains)+len(c.RemoveDomains) > 0 || c.DomainRules != nil
 	setsProcess := c.Start+c.Health != "" || c.Port != 0
 	scales := resizes(c) || c.Count != nil
-	return setsDomains || setsProcess || scales || slices.ContainsFunc(c.Unset, func(kind string) bool { return !isShared(kind) })
+	return setsDomains || setsProcess || scales || changesOffer(c) || slices.ContainsFunc(c.Unset, func(kind string) bool { return !isShared(kind) })
 }
 
 // setsMore reports whether a change has other settings than variables.
 func setsMore(c *apps.Change) bool {
-	setsShared := paths(c)+len(c.Unset) > 0 || c.Image+c.ReleaseCommand != "" || c.StopTimeout != 0
+	setsShared := paths(c)+len(c.Unset)+len(c.AddUses)+len(c.RemoveUses) > 0 || c.Image+c.ReleaseCommand != "" || c.StopTimeout != 0
 	setsDatabase := c.Renew || c.Replica != nil
 	return setsOne(c) || setsShared || setsDatabase
 }
 
 func checkSize(c *apps.Change) error {
-	switch listed := variables(c) + len(c.AddDomains) + len(c.RemoveDomains) + paths(c) + len(c.Unset); {
+	switch listed := variables(c) + len(c.AddDomains) + len(c.RemoveDomains) + paths(c) + len(c.Unset) + len(linkNames(c)); {
 	case listed > apps.MaxSettings:
 		return invalid("the change has %d settings, and the limit is %d", listed, apps.MaxSettings)
 	case valueBytes(c.Env)+valueBytes(c.Secrets) > maxChangeBytes:
@@ -71,6 +75,9 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 	}
 	if err := checkSize(c); err != nil {
 		return nil, err
+	}
+	if database, detach := h.databaseIn(r.RequestNamespace(), c); database != "" {
+		return h.changeDatabaseLink(ctx, r, database, detach)
 	}
 	crons := c.AddCron != nil || c.RemoveCron != ""
 	switch {
@@ -121,6 +128,7 @@ func (d *draft) applyChange(ctx context.Context, c *apps.Change) error {
 		func() error { return checkDatabaseChange(units[0], c) },
 		func() error { return d.unset(units, c.Unset) },
 		func() error { return d.env(ctx, units, c) },
+		func() error { return d.changeLinks(units, c) },
 		func() error { return d.size(units[0], c) },
 		func() error { return d.code(ctx, units, c) },
 		func() error { return d.domains(ctx, units[0], c) },
@@ -158,7 +166,7 @@ func (d *draft) buildAgain(ctx context.Context) {
 
 func hasLongName(c *apps.Change) bool {
 	names := slices.Concat([]string{c.Service, c.Image, c.RemoveCron, cmp.Or(c.AddCron, &apps.Cron{}).Name},
-		variableNames(c), c.AddDomains, c.RemoveDomains, c.AddVolumes, c.RemoveVolumes, c.Disposable, c.Unset)
+		variableNames(c), c.AddDomains, c.RemoveDomains, c.AddVolumes, c.RemoveVolumes, c.Disposable, c.Unset, linkNames(c))
 	return slices.ContainsFunc(names, func(name string) bool { return len(name) > maxNameBytes })
 }
 

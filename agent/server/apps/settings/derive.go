@@ -97,6 +97,9 @@ func (h *Handlers) inherit(ctx context.Context, r *msg.ObjectsWriteRequest) (*de
 	if err := d.followParent(ctx); err != nil {
 		return nil, err
 	}
+	if err := v.attachStated(ctx); err != nil {
+		return nil, err
+	}
 	v.warnOfLosses()
 	d.reasons = nil
 	if err := d.applyAsked(ctx, v.asked); err != nil {

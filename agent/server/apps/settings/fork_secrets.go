@@ -55,7 +55,7 @@ func (h *Handlers) openVariables(ctx context.Context, snap *state.Snapshot, f *r
 
 // isCopied reports whether a fork needs a variable that it does not get from its own databases.
 func isCopied(code *Code, path string) bool {
-	ofDatabase := slices.Contains(seq.Map(apps.DatabasesOf(code.Jobs...), passwordPath), path) || apps.HoldsDatabaseURLs(path)
+	ofDatabase := slices.Contains(seq.Map(apps.DatabasesOf(code.Jobs...), passwordPath), path) || apps.FollowsProvider(path)
 	return !ofDatabase && slices.ContainsFunc(code.Jobs, func(job *model.Job) bool { return apps.Reads(job, path) })
 }
 

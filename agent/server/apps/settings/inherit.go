@@ -15,7 +15,7 @@ import (
 
 // isShared reports whether a kind of setting goes to all the services that run an app's image, and not only to the main one.
 func isShared(kind string) bool {
-	return kind == apps.KindEnv || kind == apps.KindVolume || kind == apps.KindStopTimeout || kind == apps.KindDisposable
+	return slices.Contains([]string{apps.KindEnv, apps.KindVolume, apps.KindStopTimeout, apps.KindDisposable, apps.KindUses}, kind)
 }
 
 // markScope records whether a shared setting was made for one service alone.
@@ -68,7 +68,7 @@ func (v *derivation) share(ctx context.Context, u, lead apps.Unit, s *model.Sett
 		}
 	}
 	switch mounted := u.VolumeAt(s.Name); {
-	case s.Own || u.Setting(s.Kind, s.Name) != nil:
+	case s.Own || u.Setting(s.Kind, s.Name) != nil || s.Database != "" && isStated(from, s.Database):
 		return nil
 	case s.Kind == apps.KindEnv && u.Process() == "" && u.HasVariable(s.Name) && s.File != "="+u.Task.Env[s.Name]:
 		v.note("%s has the %s of its file, and not the one that was set for %s.", u.Name(), s.Name, v.app.App)

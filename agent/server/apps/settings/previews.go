@@ -21,7 +21,9 @@ type inheritance struct {
 func (d *draft) inheritances() (list []inheritance) {
 	parent := parentOf(d.snap, d.namespace, d.app.App)
 	if lead, err := d.snap.Target(parent, d.app.App).Lead(); err == nil {
-		needed := []string{apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout, apps.KindVolume, apps.KindDisposable, apps.KindRelease}
+		needed := []string{
+			apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout, apps.KindVolume, apps.KindDisposable, apps.KindRelease, apps.KindUses,
+		}
 		for _, s := range lead.Settings() {
 			if slices.Contains(needed, s.Kind) || s.Kind == apps.KindEnv && (s.Name == apps.EnvPort || apps.IsBuildSetting(s.Name)) && !s.Secret {
 				list = append(list, inheritance{s, lead})

@@ -268,6 +268,9 @@ func (h *Handlers) moveRecords(ctx context.Context, o msg.WriteOptions, from str
 func (d *draft) relink(job *model.Job, from string, to *model.Job, password string) {
 	for _, u := range apps.Units(job) {
 		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == from }) {
+			if isStated(u, from) {
+				u.Group.Use(from).Name = to.ID
+			}
 			s.Database = to.ID
 			d.secretsOf(u, true)[s.Name] = engines["postgres"].partOf(to, password, s.Part)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/sets"
@@ -68,6 +69,7 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 			Set: kindsSet(snap, u), Variables: u.Variables(), Domains: domainsOf(snap, u), Volumes: volumesOf(u),
 			Process: u.Process(), Start: u.Start(), Health: u.Health(), Port: u.Port(), StopTimeout: u.Task.KillTimeout,
 			CPULimit: u.Task.Resources.CPULimit, MemoryLimitMB: otherMemoryLimit(u), Disposable: apps.DisposablePaths(u.Task),
+			Links: linksOf(snap, u), Offers: u.Group.Offers,
 		})
 	}
 	addRecord(snap, app, waits(t))
@@ -83,6 +85,17 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 		}
 	}
 	return app, nil
+}
+
+func linksOf(snap *state.Snapshot, u apps.Unit) (all []apps.Link) {
+	for _, l := range links.OfGroup(u.Job, u.Group) {
+		shown := apps.Link{Source: string(l.Source), Namespace: l.Namespace, Name: cmp.Or(l.Service, l.Job)}
+		for _, p := range seq.Select(l.Providers(snap), func(p links.End) bool { return p.Job.Namespace == u.Job.Namespace }) {
+			seq.AddOnce(&shown.Jobs, p.Job.ID)
+		}
+		all = append(all, shown)
+	}
+	return all
 }
 
 // originOf returns where an app's source code is from, or nil. A token that may deploy may not be able to read that record itself.

@@ -95,7 +95,7 @@ func (h *Handlers) bringBack(ctx context.Context, run *operations.Run, p *loss.P
 		_, err = h.promote(ctx, d, false)
 	case loss.Backup:
 		_, err = h.restore(ctx, snap, d, false)
-	case loss.Empty:
+	case loss.Empty, loss.Peers:
 		for _, v := range seq.Select(d.Volumes, func(v loss.Volume) bool { return snap.Volume(v.ID) != nil }) {
 			if _, err := msg.VolumeDelete.Call(ctx, h.cfg.Caller, &msg.VolumeDeleteRequest{WriteOptions: options, ID: v.ID, Force: true}); err != nil {
 				return err
@@ -197,7 +197,7 @@ func gravity(d loss.Data) int {
 	switch {
 	case d.Problem != "" || d.Source == loss.Empty:
 		return 2
-	case isAutomatic(d):
+	case isAutomatic(d) || d.Source == loss.Peers:
 		return 0
 	}
 	return 1

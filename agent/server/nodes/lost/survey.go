@@ -53,6 +53,8 @@ func (h *Handlers) survey(ctx context.Context, snap *state.Snapshot, p *loss.Pla
 func (h *Handlers) choose(ctx context.Context, snap *state.Snapshot, set *copies.Set, empty bool) []loss.Data {
 	live, pair := dataOf(snap, set, set.Volumes), snap.PairOn(set.Volumes[0])
 	switch {
+	case set.IsOfMembers():
+		return []loss.Data{ofPeers(snap, set, live, empty)}
 	case pair != nil:
 		live = h.ofReplica(snap, pair, live)
 	case set.Obstacle != "":
@@ -90,6 +92,30 @@ func (h *Handlers) choose(ctx context.Context, snap *state.Snapshot, set *copies
 		items = append(items, d)
 	}
 	return items
+}
+
+// ofPeers lets a member of a group that replicates itself come back empty. A backup of its own would contradict what it has promised
+// to the others. Without a majority, those cannot take it in.
+func ofPeers(snap *state.Snapshot, set *copies.Set, d loss.Data, empty bool) loss.Data {
+	job, g, lost := set.Users[0].Job, set.Users[0].Group, set.Volumes[0]
+	name, _, _ := strings.Cut(lost.Name, "[")
+	isKept := func(v *model.HostVolume) bool { return v.NodeID != lost.NodeID && snap.Node(v.NodeID) != nil }
+	left := 0
+	for i := range g.Count {
+		if slices.ContainsFunc(snap.VolumesNamed(lost.Namespace, fmt.Sprintf("%s[%d]", name, i)), isKept) {
+			left++
+		}
+	}
+	switch {
+	case left >= g.Enough():
+		d.Source = loss.Peers
+	case empty:
+		d.Source = loss.Empty
+	default:
+		d.Problem = fmt.Sprintf("only %d of the %d members of %s have their data, which is no majority. Recover them as the manual of its software says, "+
+			"and then give -empty. Or take all back to their backups: steppe %s", left, g.Count, job.ID, restoreCommand(d))
+	}
+	return d
 }
 
 // dataOf describes some volumes of a set.

@@ -30,6 +30,8 @@ func (h *Handlers) describe(snap *state.Snapshot, p *loss.Plan) {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("%s does not come back, because %s.", subject(d), strings.TrimSuffix(d.Problem, ".")))
 		case d.Source == loss.Empty:
 			p.Warnings = append(p.Warnings, subject(d)+" has no copy, and is given up. Its jobs start without that data.")
+		case d.Source == loss.Peers:
+			p.Notes = append(p.Notes, subject(d)+" comes back empty, and gets its data from the other members.")
 		case isAutomatic(d) && d.Asynchronous:
 			p.Notes = append(p.Notes, subject(d)+asynchronous)
 		case isAutomatic(d):
@@ -48,6 +50,8 @@ func outcome(snap *state.Snapshot, p *loss.Plan, d loss.Data) string {
 		return fmt.Sprintf("%s is not back, because %s.", subject(d), strings.TrimSuffix(d.Problem, "."))
 	case d.Source == loss.Empty:
 		return subject(d) + " was given up, and all its data is lost."
+	case d.Source == loss.Peers:
+		return subject(d) + " was made anew, for the data of the other members."
 	case isAutomatic(d) && d.Asynchronous:
 		return subject(d) + asynchronous
 	case isAutomatic(d):

@@ -3,6 +3,8 @@ package session
 import (
 	"cmp"
 	"reflect"
+	"slices"
+	"strconv"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
@@ -20,6 +22,9 @@ func assignment(snap *state.Snapshot, a *model.Allocation) *msg.AssignedAlloc {
 	out.MapsUsers = snap.Namespace(a.Namespace).MapsUsers(a.Job)
 	if len(a.TaskStates) == 0 {
 		out.Changes, out.AppEnv = a.TemplateChanges(snap.Alloc), appEnv(snap, a.Job)
+		if a.IsMember() {
+			seq.Put(&out.AppEnv, model.EnvReplacement, strconv.FormatBool(isReplacement(snap, a)))
+		}
 	}
 	g := a.Job.Group(a.TaskGroup)
 	if g == nil {
@@ -31,6 +36,13 @@ func assignment(snap *state.Snapshot, a *model.Allocation) *msg.AssignedAlloc {
 		}
 	}
 	return out
+}
+
+func isReplacement(snap *state.Snapshot, member *model.Allocation) bool {
+	return slices.ContainsFunc(member.Volumes, func(c *model.VolumeClaim) bool {
+		v := snap.Volume(c.ID)
+		return v != nil && v.Replacement
+	})
 }
 
 // digestOf returns the image that a node must be told of. A built image has no name on nodes, so it is repeated after the start.

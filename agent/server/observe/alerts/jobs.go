@@ -134,6 +134,8 @@ func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 		}
 	}
 	l.mentionStandby()
+	p.blameCause(job, &l.report)
+	p.mentionUsers(job, &l.report)
 	return l.report
 }
 

@@ -93,6 +93,7 @@ func (r *Rules) routes(p *pass, name string, firing *alert.Alert) report {
 	if worst.kind != "" {
 		worst.exact = firing != nil && named.kind == "" && !worst.holdsOnly
 		rep.findings = []finding{worst}
+		p.blameCause(p.snap.Job(namespace, jobID), &rep)
 	}
 	return rep
 }

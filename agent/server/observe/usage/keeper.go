@@ -1,5 +1,5 @@
-// Package usage records the resource usage of groups and nodes, and the traffic of routes. It runs on every server, and none of
-// its data goes through Raft.
+// Package usage records the resource usage of groups and nodes, and the traffic of routes. It runs on every server. Only the
+// figures of sizes.go go through Raft.
 //
 //	node ─ report ─► its server ─ in batches ─► the other servers
 //
@@ -187,7 +187,7 @@ func (k *Keeper) accept(nodeID string, in usage.Report, at time.Time) *report {
 		seen[[2]string{a.ID, t.Task}] = true
 		values := t.Values.Checked()
 		values[usage.Instances] = usage.Gap() // the server counts the instances itself
-		r.Tasks = append(r.Tasks, usage.TaskSample{AllocID: a.ID, Task: t.Task, Values: values})
+		r.Tasks = append(r.Tasks, usage.TaskSample{AllocID: a.ID, Task: t.Task, Values: values, Held: min(max(t.Held, 0), maxHeld)})
 	}
 	k.reportsMu.Lock()
 	defer k.reportsMu.Unlock()

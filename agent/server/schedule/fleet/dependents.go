@@ -1,46 +1,60 @@
 package fleet
 
 import (
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/links"
 )
 
-// StoppingDependents returns the allocations of the stopped or purged jobs that depend on such a job of their app, directly or not.
-// It is nil for a job that is not stopping, and for one in a cycle, which instances of different versions can form.
+// StoppingDependents returns the allocations of the stopped or purged jobs that start after such a job, directly or not.
+// It is nil for a job that is not stopping, and for one in a circle.
 func (b *Basis) StoppingDependents(namespace, id string) (dependents []*model.Allocation) {
-	isStopped := func(id string) bool {
-		job := b.Snapshot.Job(namespace, id)
-		return job == nil || job.Stop
-	}
-	if !isStopped(id) {
+	own := model.NamespacedID{Namespace: namespace, ID: id}
+	if job := b.Snapshot.Job(namespace, id); job != nil && !job.Stop {
 		return nil
 	}
 	running := seq.Find(b.Snapshot.AllocsByJob(namespace, id), func(a *model.Allocation) bool { return !a.Terminal() && a.Job != nil })
-	if running == nil || running.Job.Meta[model.MetaSet] == "" {
+	if running == nil {
 		return nil
 	}
-	byTarget := map[string][]*model.Allocation{}
-	for a := range b.Snapshot.AllocsIn(namespace) {
-		sameApp := a.Job != nil && a.Job.Meta[model.MetaSet] == running.Job.Meta[model.MetaSet]
-		if !sameApp || a.Job.Group(a.TaskGroup) == nil || !isStopped(a.JobID) {
-			continue
+	purged, seen := b.purgedOfApp(running.Job), map[model.NamespacedID]bool{}
+	for queue := []*model.Job{running.Job}; len(queue) > 0; queue = queue[1:] {
+		users := seq.Select(purged, func(job *model.Job) bool { return links.Follows(job, queue[0]) })
+		for _, l := range links.To(b.Snapshot, queue[0]) {
+			if l.From.Job.Stop && links.Follows(l.From.Job, queue[0]) {
+				users = append(users, l.From.Job)
+			}
 		}
-		for _, d := range a.Job.DependenciesOf(a.Job.Group(a.TaskGroup)) {
-			if target := a.Job.DependencyTarget(d); target.Namespace == namespace && target.ID != a.JobID {
-				byTarget[target.ID] = append(byTarget[target.ID], a)
+		for _, user := range users {
+			if key := (model.NamespacedID{Namespace: user.Namespace, ID: user.ID}); !seen[key] {
+				seen[key] = true
+				dependents, queue = append(dependents, b.AllocsByJob(key.Namespace, key.ID)...), append(queue, user)
 			}
 		}
 	}
-	for queue := []string{id}; len(queue) > 0; queue = queue[1:] {
-		for _, a := range byTarget[queue[0]] {
-			dependents, queue = append(dependents, a), append(queue, a.JobID)
-		}
-		delete(byTarget, queue[0])
-	}
-	if slices.ContainsFunc(dependents, func(a *model.Allocation) bool { return a.JobID == id }) {
+	if seen[own] {
 		return nil
 	}
 	return dependents
+}
+
+// purgedOfApp returns the purged jobs of a job's app that still have allocations. No index leads to those.
+func (b *Basis) purgedOfApp(job *model.Job) []*model.Job {
+	set := job.Meta[model.MetaSet]
+	if set == "" {
+		return nil
+	}
+	byID := map[string]*model.Job{}
+	for a := range b.Snapshot.AllocsIn(job.Namespace) {
+		if a.Job != nil && a.Job.Meta[model.MetaSet] == set && b.Snapshot.Job(a.Namespace, a.JobID) == nil {
+			if known := byID[a.JobID]; known == nil || a.Job.Version > known.Version {
+				byID[a.JobID] = a.Job
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(byID), func(a, b *model.Job) int { return strings.Compare(a.ID, b.ID) })
 }

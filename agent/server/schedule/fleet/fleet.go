@@ -24,6 +24,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -57,6 +58,11 @@ func (b *Basis) Index() uint64 { return b.Snapshot.Index() }
 
 // Job returns a job, or nil.
 func (b *Basis) Job(namespace, id string) *model.Job { return b.Snapshot.Job(namespace, id) }
+
+// JobsWithService implements links.State.
+func (b *Basis) JobsWithService(namespace, name string) iter.Seq[*model.Job] {
+	return b.Snapshot.JobsWithService(namespace, name)
+}
 
 // Node returns a node, or nil.
 func (b *Basis) Node(id string) *model.Node { return b.Snapshot.Node(id) }

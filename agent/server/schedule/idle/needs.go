@@ -2,12 +2,14 @@ package idle
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -25,18 +27,15 @@ func candidates(snap *state.Snapshot) map[routing.Group]*model.TaskGroup {
 // names from other namespaces.
 func neededBy(snap *state.Snapshot, groups map[routing.Group]*model.TaskGroup, now time.Time) map[routing.Group]string {
 	out := map[routing.Group]string{}
-	authServices := map[string]bool{}
-	for e := range snap.Routes() {
-		if auth := e.Route.ForwardAuth; auth != nil && e.Served() {
-			name, _ := auth.Service()
-			authServices[routing.Key(e.Namespace, name)] = true
-		}
-	}
 	for key, g := range groups {
 		job := snap.Job(key.Namespace, key.JobID)
-		for t, s := range g.EachService {
-			if name, _ := job.ServiceName(g, t, s); authServices[routing.Key(key.Namespace, name)] {
-				out[key] = fmt.Sprintf("its service %s authenticates the requests of a route", name)
+		for _, l := range links.To(snap, job) {
+			switch user := l.From; {
+			case !user.IsWanted() || user.Job.Status == model.JobStatusDead || !slices.Contains(l.GroupsIn(job), g):
+			case l.Source == links.ForwardAuth:
+				out[key] = fmt.Sprintf("its service %s authenticates the requests of a route", l.Service)
+			case l.Orders() && !user.Job.IsIdle(user.Group.Name):
+				out[key] = "another group depends on it"
 			}
 		}
 		if g.Scaling.Automatic() && g.Scaling.Enabled {
@@ -45,28 +44,7 @@ func neededBy(snap *state.Snapshot, groups map[routing.Group]*model.TaskGroup, n
 			}
 		}
 	}
-	for job := range snap.Jobs(state.Range{}) {
-		if job.HasDependencies() && job.Status != model.JobStatusDead && !job.Stop && !job.IsTemplate() {
-			addDependencies(out, snap, job.WithoutIdle())
-		}
-	}
 	return out
-}
-
-// addDependencies adds the groups that the running groups of a job depend on.
-func addDependencies(reasons map[routing.Group]string, snap *state.Snapshot, job *model.Job) {
-	for _, g := range seq.Select(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 }) {
-		for _, d := range job.DependenciesOf(g) {
-			id := job.DependencyTarget(d)
-			target := snap.Job(id.Namespace, id.ID)
-			if target == nil {
-				continue
-			}
-			for _, needed := range target.DependencyGroups(d) {
-				reasons[routing.Group{Namespace: id.Namespace, JobID: id.ID, Name: needed.Name}] = "another group depends on it"
-			}
-		}
-	}
 }
 
 // deploying reports whether an update of a group is under way, or has failed and left older instances running. If such a group

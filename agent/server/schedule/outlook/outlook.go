@@ -1,5 +1,6 @@
-// Package outlook keeps the answer to the question what the loss of any one machine would cost. Package whatif simulates where
-// instances would go. The state tells the rest: copies of data, images, the majority of the servers, and the ingress.
+// Package outlook says what the loss or the drain of machines would cost, and keeps that answer for the loss of any one. Package whatif
+// simulates where instances would go. The state tells the rest: copies of data, images, the majority of the servers, the ingress, and
+// who needs what.
 //
 // Contract and invariants:
 //
@@ -76,6 +77,25 @@ func New(cfg Config) *Keeper { return &Keeper{cfg: cfg, trials: map[string]*tria
 
 // Register adds the handler to srv.
 func (k *Keeper) Register(srv *rpc.Server) { rpc.Handle(srv, msg.LossOutlook, k.answer) }
+
+// Scenario is a simulated loss or drain of some nodes.
+type Scenario struct {
+	// Before is the state in which it happens, and After that at its end.
+	Before, After *state.Snapshot
+	Lost, Drained []string
+}
+
+// Assess returns the risks of a scenario.
+func (k *Keeper) Assess(ctx context.Context, s Scenario) ([]loss.Risk, error) {
+	t, err := k.trialOf(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	return newCluster(s.Before, k.cfg.Voters(), k.cfg.Now()).assess(s.Lost, "", t), nil
+}
+
+// LosesLeader reports whether the loss of some machines takes the majority of the servers.
+func (k *Keeper) LosesLeader(lost []string) bool { return losesLeader(k.cfg.Voters(), setOf(lost)) }
 
 // IsSmall reports whether a cluster is simulated when somebody asks.
 func IsSmall(snap *state.Snapshot) bool {

@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// trial is the outcome of the simulated loss of one node. It is immutable.
+// trial is the outcome of a simulated loss or drain. It is immutable.
 type trial struct {
 	version uint64
 	groups  []group
@@ -18,13 +18,12 @@ type trial struct {
 	homeless map[string]string
 }
 
-// group is a group of a service that has instances on the lost node.
+// group is a group of a service or system job that has instances on the nodes in question.
 type group struct {
-	job  model.NamespacedID
-	name string
+	model.GroupKey
 	// before counts its instances, others those on other nodes, and after those that it ends up with.
 	before, others, after int
-	// hasVolumes is set if its instances on the node have host volumes, and sticky if they keep their ephemeral disks.
+	// hasVolumes is set if its instances on those nodes have host volumes, and sticky if they keep their ephemeral disks.
 	hasVolumes, sticky bool
 	// attached is a CSI volume that cannot follow by itself. image says why another node could not start an instance.
 	attached, image string
@@ -32,63 +31,89 @@ type group struct {
 
 func isLive(a *model.Allocation) bool { return !a.Terminal() && a.ClientStatus != model.ClientUnknown }
 
+// try simulates the loss of one node.
 func (k *Keeper) try(ctx context.Context, nodeID string) (*trial, error) {
-	snap := k.cfg.Store.Snapshot()
-	t := &trial{version: versionOf(snap), groups: groupsOn(snap, nodeID), homeless: map[string]string{}}
-	if len(t.groups) == 0 || snap.Count(state.TableNodes) == 1 {
+	s := Scenario{Before: k.cfg.Store.Snapshot(), Lost: []string{nodeID}}
+	s.After = s.Before
+	if s.Before.Count(state.TableNodes) > 1 && seq.Any(s.Before.AllocsByNode(nodeID), isJudged) {
+		end, err := k.cfg.Without(ctx, nodeID, horizon)
+		if err != nil {
+			return nil, err
+		}
+		s.After = end
+	}
+	return k.trialOf(ctx, s)
+}
+
+func (k *Keeper) trialOf(ctx context.Context, s Scenario) (t *trial, err error) {
+	t = &trial{version: versionOf(s.Before), groups: groupsOf(s), homeless: map[string]string{}}
+	if len(t.groups) == 0 || s.Before.Count(state.TableNodes) == 1 {
 		return t, nil
 	}
-	end, err := k.cfg.Without(ctx, nodeID, horizon)
-	if err != nil {
-		return nil, err
-	}
-	for i := range t.groups {
-		_, t.groups[i].after = t.groups[i].count(end, nodeID)
-	}
-	for v := range snap.VolumesOn(nodeID) {
-		if !v.Managed() || snap.PairOn(v) != nil {
-			continue
-		}
-		if _, t.homeless[v.ID], err = k.cfg.Place(ctx, v); err != nil {
-			return nil, err
+	for _, id := range s.Lost {
+		for v := range s.Before.VolumesOn(id) {
+			if !v.Managed() || s.Before.PairOn(v) != nil {
+				continue
+			}
+			if _, t.homeless[v.ID], err = k.cfg.Place(ctx, v); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return t, nil
 }
 
-func (g *group) count(snap *state.Snapshot, nodeID string) (all, elsewhere int) {
-	names, namesElsewhere := map[string]bool{}, map[string]bool{} // a successor or a canary has the name of the instance beside it
-	for a := range snap.AllocsByJob(g.job.Namespace, g.job.ID) {
-		if a.TaskGroup != g.name || !isLive(a) {
-			continue
-		}
-		names[a.Name] = true
-		if a.NodeID != nodeID {
-			namesElsewhere[a.Name] = true
+// instances counts the live instances of a group, without those on some nodes.
+func instances(snap *state.Snapshot, g model.GroupKey, except nodeSet) int {
+	names := map[string]bool{} // a successor or a canary has the name of the instance beside it
+	for a := range snap.AllocsByJob(g.Namespace, g.Job) {
+		if a.TaskGroup == g.Group && isLive(a) && !except[a.NodeID] {
+			names[a.Name] = true
 		}
 	}
-	return len(names), len(namesElsewhere)
+	return len(names)
 }
 
-func groupsOn(snap *state.Snapshot, nodeID string) (groups []group) {
-	for a := range seq.Filter(snap.AllocsByNode(nodeID), isLive) {
-		g := group{job: model.NamespacedID{Namespace: a.Namespace, ID: a.JobID}, name: a.TaskGroup}
-		spec := a.Job.Group(a.TaskGroup)
-		if spec == nil || a.Job.Type != model.JobTypeService || slices.ContainsFunc(groups, func(o group) bool { return o.job == g.job && o.name == g.name }) {
-			continue
-		}
-		g.before, g.others = g.count(snap, nodeID)
-		g.sticky = spec.EphemeralDisk != nil && spec.EphemeralDisk.Sticky
-		for _, c := range a.Volumes {
-			g.hasVolumes = g.hasVolumes || !c.IsCSI() && c.ID != ""
-			if held := snap.CSIAttachment(a.Namespace, c.Name, nodeID); c.IsCSI() && held != nil && held.Exclusive() && spec.StopAfter() == 0 {
-				g.attached = c.Name
+// isJudged reports whether an allocation is meant to keep running.
+func isJudged(a *model.Allocation) bool {
+	return isLive(a) && a.Job.Group(a.TaskGroup) != nil && !a.Job.RunsToCompletion()
+}
+
+func groupsOf(s Scenario) (groups []group) {
+	snap, lost, leaving := s.Before, setOf(s.Lost), setOf(s.Lost, s.Drained)
+	position := map[model.GroupKey]int{}
+	for _, id := range slices.Concat(s.Lost, s.Drained) {
+		for a := range seq.Filter(snap.AllocsByNode(id), isJudged) {
+			key, spec := model.GroupKey{Namespace: a.Namespace, Job: a.JobID, Group: a.TaskGroup}, a.Job.Group(a.TaskGroup)
+			if _, known := position[key]; !known {
+				position[key] = len(groups)
+				g := group{GroupKey: key, before: instances(snap, key, nil), others: instances(snap, key, leaving), after: instances(s.After, key, lost)}
+				if missing := imagestore.Missing(snap, a.Job, s.Lost); len(missing) > 0 {
+					g.image = missing[0]
+				}
+				groups = append(groups, g)
+			}
+			g := &groups[position[key]]
+			g.sticky = g.sticky || lost[id] && spec.EphemeralDisk != nil && spec.EphemeralDisk.Sticky
+			for _, c := range a.Volumes {
+				g.hasVolumes = g.hasVolumes || !c.IsCSI() && c.ID != ""
+				held := snap.CSIAttachment(a.Namespace, c.Name, id)
+				if lost[id] && c.IsCSI() && held != nil && held.Exclusive() && spec.StopAfter() == 0 {
+					g.attached = c.Name
+				}
 			}
 		}
-		if missing := imagestore.Missing(snap, a.Job, []string{nodeID}); len(missing) > 0 {
-			g.image = missing[0]
-		}
-		groups = append(groups, g)
 	}
 	return groups
+}
+
+// nodeSet has the IDs of machines.
+type nodeSet map[string]bool
+
+func setOf(lists ...[]string) nodeSet {
+	set := nodeSet{}
+	for _, id := range slices.Concat(lists...) {
+		set[id] = true
+	}
+	return set
 }

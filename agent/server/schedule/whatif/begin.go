@@ -282,6 +282,7 @@ func (s *simulation) lose(lost map[string]*model.Node) {
 			continue
 		}
 		s.dead[n.ID] = true
+		seq.Put(&s.lost, n.ID, true)
 		s.answer.Lost = append(s.answer.Lost, nodeRef(n))
 		if n.Status == model.NodeStatusDown {
 			s.answer.Warnings = append(s.answer.Warnings, fmt.Sprintf("node %s is down already", n.Name))

@@ -11,10 +11,12 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/agent/server/schedule/outlook"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/sched/advice"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -33,10 +35,14 @@ func (s *simulation) conclude(ctx context.Context) error {
 	a.After = fullness(after.Fleet())
 	live := seq.Count(s.before.Snapshot.Allocs(state.Range{}), func(x *model.Allocation) bool { return !allocGone(x) })
 	a.Stays = live
+	for _, n := range a.Lost { // an instance there is down, whether or not the scheduler has dealt with it
+		for _, x := range s.before.AllocsByNode(n.ID) {
+			s.touched[model.NamespacedID{Namespace: x.Namespace, ID: x.JobID}] = true
+		}
+	}
 	for _, id := range proposal.SortedJobs(s.touched) {
 		s.job(id, after)
 	}
-	s.stranded(after)
 	if s.Brief {
 		return nil
 	}
@@ -52,6 +58,7 @@ type jobChange struct {
 	*simulation
 	id            model.NamespacedID
 	job           *model.Job // in the final state; nil if it is gone
+	end           *fleet.Basis
 	system        bool
 	before, after []*model.Allocation // live allocations only
 	heirs         map[string][]*model.Allocation
@@ -63,6 +70,7 @@ func (s *simulation) job(id model.NamespacedID, end *fleet.Basis) {
 	c := &jobChange{simulation: s, id: id, job: end.Job(id.Namespace, id.ID),
 		heirs: make(map[string][]*model.Allocation), groups: make(map[string]*insight.Outcome)}
 	c.before, c.after = liveAllocs(s.before, id), liveAllocs(end, id)
+	c.end, c.after = end, slices.DeleteFunc(c.after, s.isLost)
 	for _, list := range [][]*model.Allocation{c.before, c.after} {
 		for _, a := range list {
 			c.system = a.Job != nil && (a.Job.Type == model.JobTypeSystem || a.Job.Type == model.JobTypeSysbatch)
@@ -135,7 +143,7 @@ func (c *jobChange) group(name string) *insight.Outcome {
 func (c *jobChange) fate(a, end *model.Allocation) {
 	f := &insight.Fate{AllocID: a.ID, NodeID: a.NodeID, NodeName: a.NodeName, After: c.taken[a.ID]}
 	g := c.group(a.TaskGroup)
-	if end != nil && !allocGone(end) {
+	if end != nil && !allocGone(end) && !c.isLost(end) {
 		g.Stay++ // it may have been updated in place
 		return
 	}
@@ -153,7 +161,7 @@ func (c *jobChange) fate(a, end *model.Allocation) {
 			f.What = insight.FateUpdates
 		}
 	case c.wanted(a):
-		f.What = insight.FatePending
+		f.What, f.Reason = insight.FatePending, cmp.Or(c.whyNotReplaced(a), f.Reason)
 	default:
 		f.What = insight.FateStops
 	}
@@ -225,25 +233,36 @@ func blockedGroups(b *fleet.Basis, id model.NamespacedID) map[string]*model.Allo
 	return out
 }
 
-// stranded adds to the answer the allocations on lost nodes that are still not marked down when the simulation ends, because
-// the mass-loss brake delays that. These allocations get no replacements.
-func (s *simulation) stranded(end *fleet.Basis) {
-	for _, n := range s.answer.Lost {
-		now := end.Node(n.ID)
-		if now == nil || now.Status == model.NodeStatusDown {
-			continue
-		}
-		for _, a := range end.AllocsByNode(n.ID) {
-			if a.Terminal() {
-				continue
-			}
-			s.answer.Stays--
-			s.answer.Allocs = append(s.answer.Allocs, &insight.Fate{
-				AllocID: a.ID, Name: a.Name, Namespace: a.Namespace, JobID: a.JobID, Group: a.TaskGroup,
-				What: insight.FatePending, NodeID: n.ID, NodeName: n.Name, Reason: "its node is held by the brake, and nothing replaces it",
-			})
-		}
+func (s *simulation) isLost(a *model.Allocation) bool {
+	return s.lost[a.NodeID]
+}
+
+// whyNotReplaced says what keeps the scheduler from even trying to replace an instance of a lost node, or returns "".
+func (c *jobChange) whyNotReplaced(a *model.Allocation) string {
+	isLocal := func(v *model.VolumeClaim) bool { return !v.IsCSI() && !v.ReadOnly }
+	switch n := c.end.Node(a.NodeID); {
+	case !c.isLost(a):
+		return ""
+	case slices.ContainsFunc(a.Volumes, isLocal):
+		return "it is down, and waits for its volume"
+	case c.leaderless:
+		return "no leader replaces it"
+	case n != nil && n.Status != model.NodeStatusDown:
+		return "its node is held by the brake, and nothing replaces it"
 	}
+	return ""
+}
+
+// assess adds the risks of a loss or a drain to the answer.
+func (s *simulation) assess(ctx context.Context, scenario outlook.Scenario) error {
+	if s.Outlook == nil || len(scenario.Lost)+len(scenario.Drained) == 0 {
+		return nil
+	}
+	risks, err := s.Outlook.Assess(ctx, scenario)
+	s.answer.Risks = seq.Map(risks, func(r loss.Risk) insight.Risk {
+		return insight.Risk{Namespace: r.Namespace, App: r.App, Harm: string(r.Harm), Down: r.Down, Text: r.Text, Cure: r.Cure}
+	})
+	return err
 }
 
 // advise searches for changes that would let waiting instances be placed. It does so for the groups with the most unplaced

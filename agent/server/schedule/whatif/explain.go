@@ -6,17 +6,22 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/agent/server/schedule/broker"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/usage"
+	"github.com/steppe-project/steppe/model/verdict"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/advice"
+	"github.com/steppe-project/steppe/sched/place"
 )
 
 // explain tells why instances were placed on their nodes, or could not be placed.
@@ -42,11 +47,41 @@ func (h *Handlers) explain(ctx context.Context, r *msg.ExplainRequest) (*msg.Exp
 	}
 	h.explainImages(basis.Snapshot, resp.Explanation)
 	e, mayName := resp.Explanation, func(namespace string) bool { return reads(ctx, namespace) }
+	e.Notes = slices.Concat(causes(basis.Snapshot, e, h.cfg.Now(), mayName), e.Notes, measured(basis, e))
 	e.Notes = append(e.Notes, broker.ExplainTurn(basis.Snapshot, e.Namespace, e.JobID, h.cfg.Now(), mayName)...)
 	for _, g := range resp.Explanation.Groups {
 		g.Remedies = readable(ctx, g.Remedies)
 	}
 	return resp, nil
+}
+
+// causes says what a job needs that is down, and goes on to the first cause as far as the caller may read.
+func causes(snap *state.Snapshot, e *insight.Explanation, now time.Time, mayName func(namespace string) bool) (notes []string) {
+	job := snap.Job(e.Namespace, e.JobID)
+	if job == nil {
+		return nil
+	}
+	chain := verdict.Causes(snap, job, now, func(job *model.Job) bool { return mayName(job.Namespace) })
+	for i, b := range chain {
+		note := b.String()
+		if i == len(chain)-1 && b.Provider != nil && mayName(b.Provider.Namespace) {
+			note += ": " + b.Why + "; see steppe explain " + hint.InNamespace(b.Provider.Namespace, hint.Word(b.Provider.ID))
+		}
+		notes = append(notes, note)
+	}
+	return notes
+}
+
+// measured names the groups that count as more memory than they reserve.
+func measured(basis *fleet.Basis, e *insight.Explanation) (notes []string) {
+	job := cmp.Or(basis.Job(e.Namespace, e.JobID), &model.Job{})
+	for _, g := range seq.Select(job.TaskGroups, (*model.TaskGroup).HasUnsizedTask) {
+		ask := place.NewAsk(job, g)
+		if counted := ask.AsMeasured(basis.AllocsByJob(job.Namespace, job.ID)).Memory; counted > ask.Memory {
+			notes = append(notes, fmt.Sprintf("group %s has no size of its own, and counts as %d MB, by what it has used", g.Name, counted))
+		}
+	}
+	return notes
 }
 
 // enter waits for a free forecast slot, and returns the newest state with its QueryMeta. With stale set, it does not verify

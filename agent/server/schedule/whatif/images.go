@@ -42,7 +42,7 @@ func (h *Handlers) explainImages(snap *state.Snapshot, e *insight.Explanation) {
 // warnOfImages warns about jobs whose image would be unavailable. It checks the jobs that the scenario places, and other jobs,
 // such as idle ones, whose image is on the lost nodes.
 func (s *simulation) warnOfImages(end *state.Snapshot) {
-	lost := seq.Map(s.answer.Lost, func(n *insight.NodeRef) string { return n.ID })
+	lost := idsOf(s.answer.Lost)
 	placed := map[model.NamespacedID]bool{}
 	for _, g := range s.answer.Groups {
 		if g.Move+g.Start+g.Update+g.Pending > 0 {

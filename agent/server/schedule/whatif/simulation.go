@@ -35,12 +35,14 @@ const (
 // simulation runs the leader's control loops on a private copy of the state (a World), to answer one what-if request.
 type simulation struct {
 	Params
-	w        *World
-	question *insight.Question
-	began    time.Time
-	before   *fleet.Basis
-	answer   *insight.Answer
-	dead     map[string]bool // the lost nodes, which neither renew nor report
+	w          *World
+	question   *insight.Question
+	began      time.Time
+	before     *fleet.Basis
+	answer     *insight.Answer
+	dead       map[string]bool // the lost nodes, which neither renew nor report
+	lost       map[string]bool // those of them that the question names
+	leaderless bool            // the lost nodes take the majority of the servers
 
 	loops     []*looper
 	queue     *broker.Broker

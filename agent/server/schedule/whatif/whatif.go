@@ -27,8 +27,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
+	"github.com/steppe-project/steppe/agent/server/schedule/outlook"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/usage"
@@ -65,7 +67,7 @@ type IndexReader interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// Config is what Handlers need. Contact, LeaseTTL, Autoscaling, Usage and Images are optional.
+// Config is what Handlers need. Contact, LeaseTTL, Autoscaling, Usage, Images and Outlook are optional.
 type Config struct {
 	Source   *Source
 	Proposer IndexReader
@@ -83,6 +85,8 @@ type Config struct {
 	// Usage returns the newest samples of a job's instances.
 	Usage  func(namespace, jobID string) []*usage.Instance
 	Images Images
+	// Outlook judges a loss or a drain.
+	Outlook *outlook.Keeper
 	// CheckSignatures, if set, refuses a job whose images are known to be unsigned.
 	CheckSignatures func(context.Context, *model.Job) error
 }
@@ -130,7 +134,8 @@ func (h *Handlers) whatIf(ctx context.Context, r *msg.WhatIfRequest) (*msg.WhatI
 	if err := readsAll(ctx, w.Store.Snapshot()); err != nil {
 		return nil, err
 	}
-	answer, err := Ask(ctx, w, Params{Admit: h.cfg.Admit(w), Namespace: r.RequestNamespace(), Region: h.cfg.Region, LeaseTTL: h.cfg.LeaseTTL}, r.Question)
+	params := Params{Admit: h.cfg.Admit(w), Namespace: r.RequestNamespace(), Region: h.cfg.Region, LeaseTTL: h.cfg.LeaseTTL, Outlook: h.cfg.Outlook}
+	answer, err := Ask(ctx, w, params, r.Question)
 	if err != nil {
 		return nil, err
 	}
@@ -206,6 +211,8 @@ type Params struct {
 	Namespace string
 	Region    string
 	LeaseTTL  time.Duration // 0 means the same default as in a real cluster
+	// Outlook, if set, adds the risks to the answer, and tells whether a leader would be left.
+	Outlook *outlook.Keeper
 	// Brief leaves out the advice and the warnings about images, which take longest.
 	Brief bool
 	// Change, if set, is applied in place of a question. Its canaries are promoted, so that the answer shows where it ends.
@@ -229,10 +236,21 @@ func Ask(ctx context.Context, w *World, p Params, q *insight.Question) (*insight
 	if err := s.begin(ctx); err != nil {
 		return nil, err
 	}
+	scenario := outlook.Scenario{Before: w.Store.Snapshot(), Lost: idsOf(s.answer.Lost), Drained: idsOf(s.answer.Drained)}
 	s.open()
 	defer s.close()
-	if err := s.run(ctx); err != nil {
+	if s.leaderless = p.Outlook != nil && p.Outlook.LosesLeader(scenario.Lost); s.leaderless {
+		s.answer.Unended = "no leader is left, so nothing happens until you act"
+	} else if err := s.run(ctx); err != nil {
 		return nil, err
 	}
-	return s.answer, s.conclude(ctx)
+	if err := s.conclude(ctx); err != nil {
+		return nil, err
+	}
+	scenario.After = w.Store.Snapshot()
+	return s.answer, s.assess(ctx, scenario)
+}
+
+func idsOf(nodes []*insight.NodeRef) []string {
+	return seq.Map(nodes, func(n *insight.NodeRef) string { return n.ID })
 }

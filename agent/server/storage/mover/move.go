@@ -281,7 +281,7 @@ func (a *attempt) lastPass(ctx context.Context) error {
 
 // suspend closes the volumes to their jobs, and returns once their node has confirmed that nothing writes to them.
 func (a *attempt) suspend(ctx context.Context) (stoppedAt int64, err error) {
-	index, err := a.propose(ctx, &fsm.AdvanceMove{ID: a.move.ID, Phase: model.MoveStopping})
+	index, err := a.beginStop(ctx)
 	if err != nil {
 		return 0, err
 	}

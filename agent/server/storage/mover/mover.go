@@ -28,6 +28,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
@@ -70,6 +71,9 @@ type Config struct {
 
 // Mover answers the package's RPC methods, and does the leader's work.
 type Mover struct {
+	// stopping is held from the check that a move may stop its instances until it has.
+	stopping sync.Mutex
+
 	cfg             Config
 	writer          proposal.Writer
 	tasks           tasks

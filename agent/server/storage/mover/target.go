@@ -83,7 +83,8 @@ func groupRefusal(board *place.Board, set *copies.Set, u copies.User, live []*mo
 			indexes = append(indexes, a.Index())
 		}
 	}
-	ask := place.NewAsk(u.Job, u.Group)
+	own := seq.Select(live, func(a *model.Allocation) bool { return a.JobID == u.Job.ID })
+	ask := place.NewAsk(u.Job, u.Group).AsMeasured(own)
 	if len(indexes) == 0 {
 		index := 0
 		for _, v := range set.Volumes {

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
@@ -129,12 +130,8 @@ func isMigration(snap *state.Snapshot, job *model.Job) bool {
 	if !apps.RunsOnce(job) || job.ParentID != "" {
 		return false
 	}
-	return job.ActsFor != nil || seq.Any(snap.JobsIn(job.Namespace), func(other *model.Job) bool {
-		return slices.ContainsFunc(other.TaskGroups, func(g *model.TaskGroup) bool {
-			return slices.ContainsFunc(other.DependenciesOf(g), func(d *model.Dependency) bool {
-				return other.ID != job.ID && other.DependencyTarget(d) == model.NamespacedID{Namespace: job.Namespace, ID: job.ID}
-			})
-		})
+	return job.ActsFor != nil || slices.ContainsFunc(links.To(snap, job), func(l links.Inbound) bool {
+		return l.Orders() && l.User.Namespace == job.Namespace && l.User.Job != job.ID
 	})
 }
 

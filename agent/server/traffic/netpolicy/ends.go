@@ -15,9 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model/reach"
 )
 
-// defaultVirtualPort is the port at a service's address if the job gives no number.
-const defaultVirtualPort = 80
-
 // end is one end of a connection: a group, an allocation, or only an address.
 type end struct {
 	policy.End
@@ -254,7 +251,7 @@ func (e *end) behind(port uint16) (listens uint16, virtual bool) {
 	for t, s := range e.group.EachService {
 		name, _ := e.job.ServiceName(e.group, t, s)
 		fixed := e.fixedPort(s.PortLabel)
-		if s.PortLabel != "" && strings.EqualFold(name, e.service) && cmp.Or(s.VirtualPort, fixed, defaultVirtualPort) == int(port) {
+		if s.PortLabel != "" && strings.EqualFold(name, e.service) && cmp.Or(s.VirtualPort, fixed, model.DefaultVirtualPort) == int(port) {
 			return uint16(fixed), true
 		}
 	}

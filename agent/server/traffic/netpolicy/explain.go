@@ -8,10 +8,12 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/reach"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // maxConnections bounds the pairs of groups in one explanation.
@@ -97,6 +99,9 @@ func (x *explaining) add(from, to *end, asked policy.Ports) {
 	c.From = x.judge(from, to, policy.Outbound, c)
 	c.To = x.judge(to, from, policy.Inbound, c)
 	x.judgeMetadata(from, to, c)
+	if !c.Allowed() {
+		c.Link = adviseLink(from, to, asked.First)
+	}
 	if inside := to.published(port); inside != 0 {
 		x.note("%d is the published number of port %d of %s, which is the one that rules and other instances use", port, inside, to.name)
 		for _, v := range []policy.Verdict{c.From, c.To} {
@@ -106,6 +111,48 @@ func (x *explaining) add(from, to *end, asked policy.Ports) {
 		}
 	}
 	x.keep(c)
+}
+
+// adviseLink says how a link would allow a connection to one of the ports of a service, or returns "".
+func adviseLink(from, to *end, port uint16) string {
+	if from.Instance == nil || to.Instance == nil || from.job == nil || to.job == nil {
+		return ""
+	}
+	service := to.serviceAt(port)
+	isOwnNamespace := from.namespace == to.namespace
+	switch {
+	case service == "", verdict.IsDatabase(to.job) && !isOwnNamespace:
+		return ""
+	case isOwnNamespace:
+		return fmt.Sprintf("write uses %q {} in the group %s, or run: steppe set %s -uses %s",
+			service, from.group.Name, hint.InNamespace(from.namespace, from.job.ID), service)
+	}
+	var steps []string
+	if offer := to.group.Offer(service); offer == nil || !slices.Contains(offer.Namespaces, from.namespace) {
+		steps = append(steps, fmt.Sprintf("offer %q { namespaces = [%q] } in %s", service, from.namespace, to.name))
+	}
+	if use := from.group.Use(service); use == nil || use.Namespace != to.namespace {
+		steps = append(steps, fmt.Sprintf("uses %q { namespace = %q } in %s", service, to.namespace, from.name))
+	}
+	if len(steps) == 0 { // its instances are of an earlier version
+		return ""
+	}
+	return "write " + strings.Join(steps, ", and ")
+}
+
+// serviceAt returns the name of the end's service that leads to a port, or "".
+func (e *end) serviceAt(port uint16) string {
+	if _, isVirtual := e.behind(port); isVirtual {
+		return e.service
+	}
+	for t, s := range e.group.EachService {
+		name, final := e.job.ServiceName(e.group, t, s)
+		isAsked := e.service == "" || strings.EqualFold(name, e.service)
+		if final && isAsked && (s.PortLabel == "" || e.fixedPort(s.PortLabel) == int(port)) {
+			return name
+		}
+	}
+	return ""
 }
 
 // noteName says by which name a service must be called, if its bare name does not do.
@@ -176,7 +223,7 @@ func (x *explaining) judge(own, other *end, d policy.Direction, c *policy.Connec
 	for _, r := range rules {
 		if r.Machines {
 			x.note("with a written policy, %s no longer admits the programs on the nodes, such as tasks on a machine's network. A cidr does", own.name)
-		} else if isDefault := r.Policy.CreateIndex == 0; isDefault {
+		} else if isDefault := r.Policy.CreateIndex == 0 && !reach.IsOfLink(r); isDefault {
 			out.Keep = append(out.Keep, r.Source)
 		}
 	}

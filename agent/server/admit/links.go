@@ -1,0 +1,45 @@
+package admit
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+// concernsDatabases reports whether a job, which may be nil, or its present version has a uses block for a database.
+func concernsDatabases(snap *state.Snapshot, job *model.Job) bool {
+	if job == nil || job.Principal() != "" {
+		return false
+	}
+	namespace := cmp.Or(job.Namespace, model.DefaultNamespace)
+	groups := slices.Concat(job.TaskGroups, cmp.Or(snap.Job(namespace, job.ID), &model.Job{}).TaskGroups)
+	return slices.ContainsFunc(groups, func(g *model.TaskGroup) bool {
+		return g != nil && slices.ContainsFunc(g.Uses, func(u *model.Use) bool { return u != nil && snap.DatabaseOf(namespace, u) != nil })
+	})
+}
+
+// checkLinks refuses what the previous release would not understand, and a new count that takes a group's majority. now may be nil.
+func checkLinks(snap *state.Snapshot, job, now *model.Job) error {
+	if !job.NeedsNewestLevel() {
+		return nil
+	}
+	if job.Multiregion != nil {
+		return model.Errorf(model.CodeInvalid, "job %q has a multiregion block, which does not go with uses, offer or self_replicating", job.ID)
+	}
+	for _, g := range job.TaskGroups {
+		if g.ReplicatesItself() && now != nil && !now.Stop {
+			if err := now.Group(g.Name).CheckMembers(g.Count); err != nil {
+				return err
+			}
+		}
+		for _, u := range g.Uses {
+			if u.Parts && snap.DatabaseOf(job.Namespace, u) == nil {
+				return model.Errorf(model.CodeInvalid, "uses %q: parts is for a database, and the namespace %s has none of this name", u.Name, job.Namespace)
+			}
+		}
+	}
+	return fsm.RequireNewest(snap)
+}
