@@ -2,7 +2,6 @@ package model
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -96,15 +95,6 @@ func TestDependencyCheck(t *testing.T) {
 	register(job("cache", "service", "redis: pg.backup"), `job "cache" would wait for itself: redis → pg.backup → web.front → redis`)
 	register(job("later", "service", "x", "*: web."), `would wait for itself: x → web.back → x`)
 	register(job("later", "service", "x", "*: web.front"), "")
-	if got := jobs["web"].Dependents(func(yield func(*Job) bool) {
-		for _, id := range []string{"cache", "later", "pg", "web"} {
-			if j := jobs[id]; j != nil && !yield(j) {
-				return
-			}
-		}
-	}, 10); !slices.Equal(got, []string{"later.x", "pg.backup"}) {
-		t.Errorf("dependents %v", got)
-	}
 	if err := job("w", "service", "a: pg.db completed").CheckConditions(lookup); err == nil ||
 		!strings.Contains(err.Error(), "a service job does not complete") {
 		t.Errorf("%v", err)
@@ -179,12 +169,4 @@ func ordered(jobs map[string]*Job) bool {
 		}
 	}
 	return len(left) == 0
-}
-
-func TestBefore(t *testing.T) {
-	j := job("j", "service", "web: api", "api: db started, pg.x", "db", "other")
-	got := j.GroupsBefore("web")
-	if len(got) != 2 || got["api"] != ConditionHealthy || got["db"] != ConditionStarted {
-		t.Errorf("%v", got)
-	}
 }

@@ -150,7 +150,7 @@ func ServiceUses(job *model.Job, g *model.TaskGroup) []*model.Use {
 }
 
 // serviceQuery matches the calls of a template that look a service up by a literal [TAG.]NAME.
-var serviceQuery = lazy.Regexp(`[{(-]\s*(?:service|nomadService(?:\s+\d+\s+\S+)?)\s+"(?:[^"|@~]*\.)?([\w-]+)["|@~]`)
+var serviceQuery = lazy.Regexp(`\{\{[^}]*?\b(?:service|nomadService(?:\s+\d+\s+\S+)?)\s+"(?:[^"|@~]*\.)?([\w-]+)["|@~]`)
 
 func inferred(job *model.Job, g *model.TaskGroup) []Link {
 	b := newBuilder(job, g)

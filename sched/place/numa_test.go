@@ -30,13 +30,13 @@ func TestMemoryNodesOfAGrant(t *testing.T) {
 		t.Fatalf("%+v", c)
 	}
 	need := DemandOf(c.Resources)
-	if lack := NewBoard(f.Fork(), Settings{}).Checker(ask).CheckGrant(c.NodeID, c.Resources, &need); lack != "" {
+	if lack := NewBoard(f.Fork(), Settings{}).Checker(ask).CheckGrant(c.NodeID, c.Resources, &need, false); lack != "" {
 		t.Errorf("the verifier refuses what the scheduler chose: %s", lack)
 	}
 	changed := twoNodes()
 	changed.Attributes["numa.node0.cores"], changed.Attributes["numa.node1.cores"] = "0-2", "3-7"
 	f.UpsertNode(changed)
-	if lack := NewBoard(f.Fork(), Settings{}).Checker(ask).CheckGrant(c.NodeID, c.Resources, &need); lack != DimMemoryNode {
+	if lack := NewBoard(f.Fork(), Settings{}).Checker(ask).CheckGrant(c.NodeID, c.Resources, &need, false); lack != DimMemoryNode {
 		t.Errorf("cores of two memory nodes pass, or lack %q", lack)
 	}
 	f.Place(c.NodeID, c.Resources)

@@ -25,6 +25,8 @@ func (r *reader) meets(a *model.Allocation, job *model.Job, g *model.TaskGroup, 
 		return a.ClientStatus == model.ClientRunning || finished(a, job) || a.Completed(), time.Time{}
 	case model.ConditionCompleted:
 		return finished(a, job), time.Time{}
+	case conditionPassing:
+		return verdict.Instance(r.state, a, r.now).Reaches(verdict.Passing), time.Time{}
 	}
 	at, ok := verdict.HealthyAt(a, job, g)
 	if !ok || at.After(r.now) {

@@ -2,6 +2,7 @@ package readiness
 
 import (
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -20,7 +21,7 @@ func (r *reader) provider(w *Wait, l links.Link) {
 	}
 	var counts []count
 	for _, p := range wanted {
-		c := r.count(p.Job, p.Group, l.Condition(p.Job), false)
+		c := r.count(p.Job, p.Group, r.conditionOf(l, p), false)
 		c.want = min(c.want, p.Group.Enough())
 		if c.have >= c.want || l.Optional && r.hasFailed(p.Job, p.Group) {
 			return
@@ -31,6 +32,20 @@ func (r *reader) provider(w *Wait, l links.Link) {
 	for _, c := range counts {
 		c.addUnmet(w, until)
 	}
+}
+
+// conditionPassing is met by an instance that gets connections.
+const conditionPassing = "passing"
+
+// conditionOf returns what a user waits for. A provider's checks say when it serves, and one without any gets its min_healthy_time.
+func (r *reader) conditionOf(l links.Link, p links.End) string {
+	condition := l.Condition(p.Job)
+	for _, s := range p.Group.EachService {
+		if len(s.Checks) > 0 && condition == model.ConditionHealthy && r.confirmed == nil {
+			return conditionPassing
+		}
+	}
+	return condition
 }
 
 // whyUnusable says why no wait would help a link, or returns "".

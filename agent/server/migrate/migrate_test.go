@@ -172,7 +172,10 @@ func TestNamespacesStayAsOpenAsTheyWere(t *testing.T) {
 // Once this release stores something new, this test must store it too.
 func TestPreviousReleaseReadsTheStateAfterBack(t *testing.T) {
 	c := clusterAt(t, feature.Newest)
-	c.must(&fsm.RegisterJob{Job: oldJob("exec", nil)})
+	linked := oldJob("exec", nil)
+	g := linked.TaskGroups[0]
+	g.Uses, g.Offers, g.Stateful = []*model.Use{{Name: "search"}}, []*model.Offer{{Name: "own"}}, &model.StatefulConfig{SelfReplicating: true}
+	c.must(&fsm.RegisterJob{Job: linked})
 	for _, name := range []string{"kept", "deleted"} {
 		c.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: name, Open: true, ReachesAll: true, CloudMetadata: true}})
 	}

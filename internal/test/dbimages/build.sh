@@ -71,6 +71,13 @@ case $engine in
     user=valkey home=/data volume=/data own=run/valkey port=6379
     config='"Cmd": ["valkey-server"], "WorkingDir": "/data"' env="\"PATH=$path\""
     ;;
+  members) # stands in for the images of etcd, NATS and BusyBox
+    unpack etcd-server nats-server busybox
+    ln -s busybox root/usr/bin/wget
+    user=member home=/var/lib/member volume=/data own=run/member port=2379
+    config='"Cmd": ["etcd"]' env="\"PATH=$path\""
+    mkdir -p "owned$home"
+    ;;
 esac
 
 rm -rf root/usr/share/{doc,info,locale,man}

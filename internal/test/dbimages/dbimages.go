@@ -1,6 +1,6 @@
 // Package dbimages makes images of the real PostgreSQL, MariaDB and Valkey for tests, from the distribution's packages.
 // Where the distribution has no Valkey, Redis answers to its names. The engine postgres18 is PostgreSQL 18 from conda-forge. It needs
-// micromamba, so only the tests of make accept may use it.
+// micromamba, so only the tests of make accept may use it. The engine members has etcd and NATS.
 //
 // The images keep the contracts of the official ones: the same paths and variables, and an entrypoint that starts as root and
 // changes to user 999, or starts as that user. The packages are only unpacked, so nothing is installed or started on the machine.
@@ -22,7 +22,7 @@ import (
 //go:embed build.sh entrypoints
 var sources embed.FS
 
-// Name returns the name of the image of an engine: postgres, postgres18, mariadb or valkey. Its tag is no version, so db create needs
+// Name returns the name of the image of an engine: postgres, postgres18, mariadb, valkey or members. Its tag is no version, so db create needs
 // -version where the version matters.
 func Name(engine string) string { return "localhost/" + engine + ":test" }
 
@@ -30,7 +30,7 @@ func Name(engine string) string { return "localhost/" + engine + ":test" }
 func Archive(engine string) (string, error) {
 	entrypoint, err := sources.ReadFile("entrypoints/" + strings.TrimSuffix(engine, "18") + ".sh")
 	if err != nil {
-		return "", fmt.Errorf("there is no image of %q: choose postgres, postgres18, mariadb or valkey", engine)
+		return "", fmt.Errorf("there is no image of %q: choose postgres, postgres18, mariadb, valkey or members", engine)
 	}
 	build, err := sources.ReadFile("build.sh")
 	if err != nil {

@@ -20,6 +20,8 @@ import (
 	"github.com/steppe-project/steppe/model/verdict"
 )
 
+const spreadMembers = "keep three or more healthy members on different machines, with distinct_hosts"
+
 func (m *assessment) assessData() {
 	seen := map[string]bool{}
 	for _, v := range slices.Concat(seq.Map(m.lost, func(id string) []*model.HostVolume { return m.volumes[id] })...) {
@@ -111,7 +113,7 @@ func (m *assessment) stoppedUsers(set *copies.Set) []copies.User {
 func (m *assessment) assessMembers(end links.End) bool {
 	left := instances(m.snap, end.Key(), m.isLost)
 	if left > 0 && left < end.Group.Enough() {
-		r := loss.Risk{Harm: loss.NoMajority, Down: true, Cure: "keep three or more healthy members on different machines, with distinct_hosts"}
+		r := loss.Risk{Harm: loss.NoMajority, Down: true, Cure: spreadMembers}
 		text := fmt.Sprintf("is down until you act, and may lose writes, because only %d of its %d members are left", left, end.Group.Count)
 		m.add(end.Job.Namespace, m.appsOf(end.Job), r, text)
 		m.markDown(end, r.Harm)
@@ -139,6 +141,8 @@ func (m *assessment) cureFor(set *copies.Set, pair *replica.Pair) string {
 		return "steppe backup init"
 	case m.snap.Count(state.TableNodes) == 1, set.Obstacle != "" && pair == nil:
 		return "see steppe backup status"
+	case set.IsOfMembers():
+		return spreadMembers
 	case pair != nil:
 		return "its replica is not in sync: see steppe db list"
 	case job != nil:

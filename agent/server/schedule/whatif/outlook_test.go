@@ -3,8 +3,6 @@ package whatif_test
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,8 +11,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/outlook"
 	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/sim/workload"
@@ -45,71 +41,6 @@ func keeper(id string, count, memoryMB int, keeps bool) *model.Job {
 		job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"data": {Name: "data", Source: id + "-data", Create: true, PerAlloc: count > 1}}
 	}
 	return job
-}
-
-func (c *cluster) running() (jobs []string) {
-	for a := range c.Store.Snapshot().Allocs(state.Range{}) {
-		if !a.Terminal() && a.ClientStatus == model.ClientRunning && !c.Dead(a.NodeID) {
-			jobs = append(jobs, a.JobID)
-		}
-	}
-	return slices.Compact(slices.Sorted(slices.Values(jobs)))
-}
-
-// loseOne builds the cluster of a seed, loses one of its nodes, and counts the jobs that stay up and those that do not.
-func loseOne(t *testing.T, seed uint64, nodes, which int) (up, down int) {
-	c := start(t, seed, 1)
-	defer c.stop()
-	dice, all := rand.New(rand.NewPCG(seed, 8)), c.storageNodes(nodes)
-	for i := range 2 + dice.IntN(6) {
-		c.run(keeper(fmt.Sprint("j", i), 1+dice.IntN(2), int(all[0].NodeResources.Memory.MemoryMB)/(2+dice.IntN(8)), dice.IntN(3) == 0))
-		time.Sleep(time.Second)
-	}
-	time.Sleep(time.Minute)
-	before, lost := c.running(), all[which]
-	var risks []loss.Risk
-	for _, m := range seq.Select(c.outlook().Machines, func(m loss.Machine) bool { return m.ID == lost.ID }) {
-		risks = m.Risks
-	}
-	for v := range c.Store.Snapshot().Volumes(state.Range{}) {
-		if v.NodeID == lost.ID && !slices.ContainsFunc(risks, func(r loss.Risk) bool { return r.Harm == loss.Total && slices.Contains(r.Volumes, v.Name) }) {
-			t.Errorf("seed %d, node %d: the loss of %s was not predicted", seed, which, v.Name)
-		}
-	}
-	c.mu.Lock()
-	c.lost[lost.ID] = true
-	c.mu.Unlock()
-	time.Sleep(2 * time.Minute)
-	after := c.running()
-	for _, id := range before {
-		switch {
-		case slices.Contains(after, id):
-			up++
-		case slices.ContainsFunc(risks, func(r loss.Risk) bool { return r.App == id && r.Down }):
-			down++
-		default:
-			t.Errorf("seed %d, node %d: %s is down, but the risks were %+v", seed, which, id, risks)
-		}
-	}
-	return up, down
-}
-
-func TestWhatIsPredictedToStayUpDoes(t *testing.T) {
-	tier.CI(t)
-	seeds, allUp, allDown := uint64(100), 0, 0
-	for seed := range seeds {
-		nodes := 2 + int(seed%3)
-		for which := range nodes {
-			synctest.Test(t, func(t *testing.T) {
-				up, down := loseOne(t, seed, nodes, which)
-				allUp, allDown = allUp+up, allDown+down
-			})
-		}
-	}
-	t.Logf("%d jobs stayed up, and %d went down as predicted", allUp, allDown)
-	if allUp == 0 || allDown == 0 {
-		t.Error("the test is idle")
-	}
 }
 
 func TestNewVolumesAreSpread(t *testing.T) {

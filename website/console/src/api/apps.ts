@@ -89,6 +89,8 @@ export interface Service {
   Variables: EnvVariable[] | null;
   Domains: Domain[] | null;
   Volumes: { Name: string; Path: string; Source?: Source }[] | null;
+  /** Links lead to what it uses. Jobs provide that, as far as they are in the app's namespace. */
+  Links?: { Namespace: string; Name: string; Jobs?: string[] }[];
 }
 
 export interface Cron {

@@ -1,12 +1,6 @@
 // Jobs, their deployments, and plans of changes to them.
 import { path, url, type Params } from './client';
 
-export interface Dependency {
-  Job: string;
-  Namespace: string;
-  Condition: string;
-}
-
 export interface Task {
   Name: string;
   Driver: string;
@@ -21,7 +15,6 @@ export interface TaskGroup {
   Tasks: Task[];
   Services: { Name: string }[] | null;
   Volumes: Record<string, { Source: string; Type: string }> | null;
-  DependsOn?: Dependency[] | null;
   Scaling: { Min: number; Max: number } | null;
 }
 
@@ -36,7 +29,6 @@ export interface Job {
   Datacenters: string[] | null;
   TaskGroups: TaskGroup[];
   Meta: Record<string, string> | null;
-  DependsOn?: Dependency[] | null;
   Periodic: { Spec: string; Specs: string[] | null; TimeZone: string } | null;
   ParameterizedJob: { Payload: string; MetaRequired: string[] | null; MetaOptional: string[] | null } | null;
   ParentID: string;

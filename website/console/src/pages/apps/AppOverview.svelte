@@ -5,7 +5,6 @@
   import { jobURL, type Job } from '../../api/jobs';
   import { query } from '../../lib/query.svelte';
   import Card from '../../ui/Card.svelte';
-  import Loaded from '../../ui/Loaded.svelte';
   import Regions from '../jobs/Regions.svelte';
   import Usage from '../jobs/Usage.svelte';
   import Losses from '../overview/Losses.svelte';
@@ -21,12 +20,11 @@
   const ids = $derived(status.Jobs ?? []);
   const main = $derived(mainOf(status.Settings));
   const process = $derived(status.Processes?.find(({ Job }) => Job.ID === main?.Job));
-  // Only the jobs themselves say which process waits for which.
-  const jobs = query<Job[]>(() => ids.length <= mostDrawn && ids.join('\n'), {
-    load: (_, signal) => Promise.all(ids.map((ID) => get<Job>(jobURL({ ID, Namespace }), { signal }))),
+  const regional = query<Job[]>(() => Boolean(status.Regions?.length) && ids.join('\n'), {
+    load: (_, signal) => Promise.all(ids.slice(0, mostDrawn).map((ID) => get<Job>(jobURL({ ID, Namespace }), { signal }))),
   });
-  const spread = $derived(jobs.data?.find((job) => job.Multiregion));
-  const hasParts = $derived(ids.length > 1 || status.Databases?.length || main?.Volumes?.length);
+  const spread = $derived(regional.data?.find((job) => job.Multiregion));
+  const hasParts = $derived(ids.length > 1 || status.Databases?.length || main?.Volumes?.length || main?.Links?.length);
 </script>
 
 <Source {status} />
@@ -34,11 +32,7 @@
 {#if process}
   <Processes {status} />
   {#if hasParts && ids.length <= mostDrawn}
-    <Card flush>
-      <Loaded query={jobs} what="its parts">
-        {#snippet children(all)}<Graph rows={rowsOf(status, all)} />{/snippet}
-      </Loaded>
-    </Card>
+    <Card flush><Graph rows={rowsOf(status)} /></Card>
   {/if}
   {#if main?.Main}
     <Usage

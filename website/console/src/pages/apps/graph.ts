@@ -1,7 +1,6 @@
 // The drawing of an app as rows: domains, then processes above those that they depend on, then databases and volumes.
 import { Boxes, Database, Globe, HardDrive, type IconNode } from 'lucide';
 import type { AppStatus, Process } from '../../api/apps';
-import type { Job } from '../../api/jobs';
 import { shortImage, volumeName } from '../../lib/format';
 import { links } from '../../lib/links';
 
@@ -54,28 +53,29 @@ function boxOf(app: AppStatus, process: Process): Box {
   };
 }
 
-/** awaitedBy returns the processes that one depends on, also those of other apps. */
-function awaitedBy(app: AppStatus, process: Process, job: Job | undefined): Box[] {
-  const all = [job, job?.TaskGroups.find(({ Name }) => Name === process.Group)].flatMap((part) => part?.DependsOn ?? []);
-  return all
-    .filter(({ Job }) => Job && !app.Databases?.includes(Job))
-    .flatMap(({ Job, Namespace }) => {
-      const namespace = Namespace || app.Namespace;
-      const own = (app.Processes ?? []).filter((other) => other.Job.ID === Job && namespace === app.Namespace);
-      const href = links.job(namespace, Job);
-      return own.length > 0
-        ? own.map((other) => boxOf(app, other))
-        : [{ id: href, icon: Boxes, title: Job, href, line: 'of another app', uses: [] }];
+/** usedBy returns the processes that one has links to, also those of other apps. */
+function usedBy(app: AppStatus, process: Process): Box[] {
+  const all = app.Settings.Services?.find(({ Name }) => Name === process.Service)?.Links ?? [];
+  return all.flatMap(({ Namespace, Name, Jobs }) => {
+    const foreign = (title: string, href: string, line: string) => [{ id: href, icon: Boxes, title, href, line, uses: [] }];
+    if (!Jobs) {
+      const line = Namespace === app.Namespace ? 'absent' : `of the namespace ${Namespace}`;
+      return foreign(Name, links.service(Namespace, Name), line);
+    }
+    return Jobs.filter((id) => !app.Databases?.includes(id)).flatMap((id) => {
+      const own = (app.Processes ?? []).filter((other) => other.Job.ID === id && other !== process);
+      if (app.Jobs?.includes(id)) return own.map((other) => boxOf(app, other));
+      return foreign(id, links.job(Namespace, id), 'of another app');
     });
+  });
 }
 
-export function rowsOf(app: AppStatus, jobs: Job[]): Box[][] {
+export function rowsOf(app: AppStatus): Box[][] {
   const boxes = new Map<string, Box>();
   const add = (box: Box) => boxes.set(box.id, { ...box, uses: [...box.uses, ...(boxes.get(box.id)?.uses ?? [])] });
   const href = links.app(app.Namespace, app.Name, 'domains');
   for (const process of app.Processes ?? []) {
-    const job = jobs.find(({ ID }) => ID === process.Job.ID);
-    const used = [...awaitedBy(app, process, job), ...dataOf(app, process)];
+    const used = [...usedBy(app, process), ...dataOf(app, process)];
     add({ ...boxOf(app, process), uses: used.map(({ id }) => id) });
     used.forEach(add);
     const domains = app.Settings.Services?.find(({ Name }) => Name === process.Service)?.Domains ?? [];
