@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -32,4 +34,31 @@ func (c *PutApp) apply(x *tx) (result, error) {
 	}
 	x.Put(&next)
 	return nil, nil
+}
+
+// dropLinksOfApps is the part of DropLinks for the jobs that apps and their releases keep.
+func (x *tx) dropLinksOfApps() {
+	for _, d := range slices.Collect(seq.Filter(x.Apps(state.Range{}), func(d *apps.Definition) bool { return d.Waiting.NeedsNewestLevel() })) {
+		next := *d
+		next.Waiting = d.Waiting.ForPreviousLevel()
+		x.Put(&next)
+	}
+	priorHasLinks := func(p apps.Prior) bool { return p.Job != nil && hasLinks(*p.Job) }
+	for _, r := range slices.Collect(x.AllReleases()) {
+		next := *r
+		if slices.ContainsFunc(r.Jobs, hasLinks) {
+			next.Jobs = seq.Map(r.Jobs, withoutLinks)
+			x.Put(new(next))
+		}
+		if r.Work != nil && slices.ContainsFunc(r.Work.Priors, priorHasLinks) {
+			next.Work = new(*r.Work)
+			next.Work.Priors = seq.Map(r.Work.Priors, func(p apps.Prior) apps.Prior {
+				if p.Job != nil {
+					p.Job = new(withoutLinks(*p.Job))
+				}
+				return p
+			})
+			x.Put(&next)
+		}
+	}
 }

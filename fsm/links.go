@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -60,32 +59,6 @@ func hasLinks(v trash.JobVersion) bool { return v.Job.NeedsNewestLevel() }
 func withoutLinks(v trash.JobVersion) trash.JobVersion {
 	v.Job = v.Job.ForPreviousLevel()
 	return v
-}
-
-func (x *tx) dropLinksOfApps() {
-	for _, d := range slices.Collect(seq.Filter(x.Apps(state.Range{}), func(d *apps.Definition) bool { return d.Waiting.NeedsNewestLevel() })) {
-		next := *d
-		next.Waiting = d.Waiting.ForPreviousLevel()
-		x.Put(&next)
-	}
-	priorHasLinks := func(p apps.Prior) bool { return p.Job != nil && hasLinks(*p.Job) }
-	for _, r := range slices.Collect(x.AllReleases()) {
-		next := *r
-		if slices.ContainsFunc(r.Jobs, hasLinks) {
-			next.Jobs = seq.Map(r.Jobs, withoutLinks)
-			x.Put(new(next))
-		}
-		if r.Work != nil && slices.ContainsFunc(r.Work.Priors, priorHasLinks) {
-			next.Work = new(*r.Work)
-			next.Work.Priors = seq.Map(r.Work.Priors, func(p apps.Prior) apps.Prior {
-				if p.Job != nil {
-					p.Job = new(withoutLinks(*p.Job))
-				}
-				return p
-			})
-			x.Put(&next)
-		}
-	}
 }
 
 func (x *tx) dropLinksInTrash() {

@@ -86,10 +86,7 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 			yield.Forget()
 		}
 		p.setPreference(want, a.Group)
-		choice := p.chooseNode(s, want)
-		if choice == nil {
-			choice = p.whereItRan(s, want, a.Group)
-		}
+		choice := p.chooseOrReturn(s, want, a.Group)
 		victims := []place.Victim(nil)
 		mayPreempt := yield != nil && !want.StopFirst && !want.Optional
 		if choice == nil && mayPreempt {
@@ -174,9 +171,12 @@ func (p *process) chooseNode(s *place.Selector, want *reconcile.Place) *place.Ch
 	return s.Next(want.Avoid)
 }
 
-// whereItRan puts an instance on the node of its last allocation, if only what is used beyond reservations stands in the way. One
-// that would run beside the old one goes there only if that cannot be stopped first.
-func (p *process) whereItRan(s *place.Selector, want *reconcile.Place, g *model.TaskGroup) *place.Choice {
+// chooseOrReturn falls back on the node of the instance's last allocation, if only what is used beyond reservations stands in the way.
+// One that would run beside the old one goes there only if that cannot be stopped first.
+func (p *process) chooseOrReturn(s *place.Selector, want *reconcile.Place, g *model.TaskGroup) *place.Choice {
+	if choice := p.chooseNode(s, want); choice != nil {
+		return choice
+	}
 	if want.Optional || want.OnlyIfBetter || want.SpareAfter > 0 || p.mayStopFirst(want, g) {
 		return nil
 	}

@@ -19,6 +19,8 @@ func (s *Server) declareRoutes() []Route {
 			s.serveChange(&msg.DeclareApply)),
 		put("/v1/declared/export", "List all that was set up and that the token may read, with its secrets sealed. `set=NAMESPACE/NAME` names their set.",
 			s.export),
+		get("/v1/declared/forms", "Describe the kinds that can be edited, or that of `kind`, with the objects that the token may read.", s.listForms),
+		get("/v1/declared/object", "Read the object of a `kind` and `name` with its secrets sealed, and the `Version` for an `Edit` of it.", s.readDeclared),
 		put("/v1/declared/open", "Open a sealed value of a Compose or Kubernetes file, for a token that may apply it and read it back.", s.openValue),
 		get("/v1/declared/key", "Read the public key with which values are sealed for this cluster.", s.sealingKey),
 	}
@@ -73,6 +75,9 @@ func (q *request) declareRequest(body *changeBody) (req *msg.DeclareRequest, war
 		}
 		names = append(names, req.Objects[i].Key.String())
 	}
+	if edit := req.Options.Edit; edit != nil && edit.Remove {
+		names = append(names, edit.Key.String())
+	}
 	var jobs msg.ObjectsWriteRequest
 	bodies := make([]registerBody, len(body.Jobs))
 	for i, j := range body.Jobs {
@@ -114,6 +119,18 @@ func (s *Server) export(q *request) (any, error) {
 	}
 	out.Objects, out.Jobs = orEmpty(out.Objects), orEmpty(out.Jobs)
 	return out, nil
+}
+
+func (s *Server) listForms(q *request) (any, error) {
+	return call(q, &msg.DeclareForms, &msg.FormsRequest{Kind: q.param("kind")})
+}
+
+func (s *Server) readDeclared(q *request) (any, error) {
+	key := kinds.Key{Kind: q.param("kind"), Name: q.param("name")}
+	if kind := kinds.Named(key.Kind); kind != nil && kind.Scope == kinds.Namespaced {
+		key.Namespace = q.partNamespace("")
+	}
+	return call(q, &msg.DeclareRead, &msg.ObjectQuery{Key: key})
 }
 
 func (s *Server) openValue(q *request) (any, error) {

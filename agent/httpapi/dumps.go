@@ -2,9 +2,13 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/dbscripts"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -12,6 +16,7 @@ func (s *Server) dumpRoutes() []Route {
 	return []Route{
 		put("/v1/database/{id}/restore", "Start an operation that restores a dump, and waits for its upload. `size` is that of the file. "+
 			"`as_owner` lets the apps own tables with row-level security.", s.restoreDatabase),
+		get("/v1/database/{id}/dump-command", "Read the command that writes a dump to its standard output, for an exec in its instance.", s.dumpCommand),
 		put("/v1/operation/{id}/dump", "Upload the dump for a restore that you have started.", s.uploadDump),
 		put("/v1/database/{id}/earlier", "Bring back the data from before the last restore of a dump, or remove all such data. "+
 			"`all` lets MariaDB's accounts and other databases go back too.", s.undoRestore).
@@ -51,6 +56,35 @@ func (s *Server) undoRestore(q *request) (any, error) { return q.startRestore(ms
 
 func (s *Server) discardEarlier(q *request) (any, error) {
 	return q.startRestore(msg.RestoreDiscard, 0)
+}
+
+// dumpCommand says where to run what.
+type dumpCommand struct {
+	AllocID, Task string
+	Command       []string
+}
+
+func (s *Server) dumpCommand(q *request) (any, error) {
+	name := q.r.PathValue("id")
+	listed, err := callRead(q, &msg.DatabaseList, q.status())
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(listed.Databases, func(d apps.Database) bool { return d.Name == name })
+	if i < 0 {
+		return nil, model.Errorf(model.CodeNotFound, "no database is named %.80q", name)
+	}
+	d := listed.Databases[i]
+	stored, err := callRead(q, &msg.JobGet, &msg.JobQuery{QueryOptions: q.query, JobID: name})
+	if err != nil {
+		return nil, err
+	}
+	if d.AllocID == "" || stored.Job == nil {
+		return nil, model.Errorf(model.CodeConflict, "%s is not running", name)
+	}
+	scripts := dbscripts.Engines[d.Engine]
+	user, database := apps.LoginOf(stored.Job)
+	return dumpCommand{d.AllocID, apps.MainTask(stored.Job.TaskGroups[0]).Name, scripts.Command(user, database, scripts.Dump, "false")}, nil
 }
 
 // uploadDump takes a dump as the request's body.

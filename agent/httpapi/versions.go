@@ -90,6 +90,7 @@ func (s *Server) revertJob(q *request) (any, error) {
 		VersionTag          string // selects the version by its tag instead of by JobVersion
 		EnforcePriorVersion *uint64
 		CodeAndVariables    bool
+		DryRun              bool // answers with the plan
 	}
 	if err := q.body(&body, false); err != nil {
 		return nil, asBadRequest(err)
@@ -103,7 +104,15 @@ func (s *Server) revertJob(q *request) (any, error) {
 	if body.EnforcePriorVersion != nil {
 		req.EnforcePrior, req.PriorVersion = true, *body.EnforcePriorVersion
 	}
-	return q.registered(call(q, &msg.JobRevert, req))
+	if !body.DryRun {
+		return q.registered(call(q, &msg.JobRevert, req))
+	}
+	job := &model.Job{Namespace: req.RequestNamespace(), ID: id}
+	out, err := callWrite(q, &msg.JobPlan, &msg.JobPlanRequest{WriteOptions: req.WriteOptions, Job: job, Diff: true, Revert: req})
+	if err != nil {
+		return nil, err
+	}
+	return jobReplyOf(out, out.Warnings), q.dropContext(out.Diff)
 }
 
 // setJobStable sets or clears the stable flag of a job version.

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/alloc"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/dbscripts"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -22,7 +23,7 @@ import (
 
 // instance is the running container of a database.
 type instance struct {
-	scripts
+	dbscripts.Scripts
 	o             *base.IO
 	allocID, task string
 	// user and database are those of the apps.
@@ -35,7 +36,7 @@ func find(ctx context.Context, o *base.IO, name string) (*instance, error) {
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return nil, err
 	}
-	engine, known := engines[cmp.Or(job, &model.Job{}).Meta[apps.MetaDatabase]]
+	engine, known := dbscripts.Engines[cmp.Or(job, &model.Job{}).Meta[apps.MetaDatabase]]
 	if !known {
 		return nil, model.Errorf(model.CodeNotFound, "no database is named %q: see steppe db list", name)
 	}
@@ -57,13 +58,13 @@ func find(ctx context.Context, o *base.IO, name string) (*instance, error) {
 	if a == nil {
 		return nil, model.Errorf(model.CodeConflict, "%s is not running: see steppe explain %s", name, here(o, name))
 	}
-	i := &instance{scripts: engine, o: o, allocID: a.ID, task: apps.MainTask(job.TaskGroups[0]).Name}
+	i := &instance{Scripts: engine, o: o, allocID: a.ID, task: apps.MainTask(job.TaskGroups[0]).Name}
 	i.user, i.database = apps.LoginOf(job)
 	return i, nil
 }
 
 func (i *instance) command(script string, args ...string) api.Exec {
-	return api.Exec{Task: i.task, Command: append([]string{"/bin/sh", "-c", prelude + i.login + "\n" + script, "sh", i.user, i.database}, args...)}
+	return api.Exec{Task: i.task, Command: i.Command(i.user, i.database, script, args...)}
 }
 
 // run runs a script, and fails unless that reports its success.
@@ -104,9 +105,9 @@ func (s *shelling) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	script := i.shell
+	script := i.Shell
 	if s.admin {
-		script = i.adminShell
+		script = i.AdminShell
 	}
 	return alloc.Attach(ctx, o, i.allocID, i.command(script, args[1:]...))
 }
@@ -134,9 +135,9 @@ func WriteDump(ctx context.Context, o *base.IO, name string, round bool, w io.Wr
 		return nil, err
 	}
 	var said strings.Builder
-	script := i.dump
-	if i.exportsAll {
-		script = i.dumpAll
+	script := i.Dump
+	if i.ExportsAll {
+		script = i.DumpAll
 	}
 	err = i.runWith(ctx, nil, w, &said, script, strconv.FormatBool(round))
 	for line := range strings.Lines(said.String()) {
@@ -166,9 +167,9 @@ func (d *dumping) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	script, round := i.dump, strconv.FormatBool(d.round)
+	script, round := i.Dump, strconv.FormatBool(d.round)
 	if d.all {
-		script = i.dumpAll
+		script = i.DumpAll
 	}
 	if path == "" {
 		if err := i.run(ctx, nil, o.Out, script, round); err != nil {

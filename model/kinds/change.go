@@ -32,6 +32,36 @@ type Options struct {
 	Digest string `json:",omitempty"`
 	// Reason describes the releases.
 	Reason string `json:",omitempty"`
+	// Edit is set for a change by hand.
+	Edit *Edit `json:",omitempty"`
+}
+
+// Edit changes one object as its command would, so that stays in its set.
+type Edit struct {
+	Key Key
+	// Version is the one that was read, or "" for a new object.
+	Version string
+	Remove  bool `json:",omitempty"`
+}
+
+// Stored is an object as it is now. Its secrets are sealed.
+type Stored struct {
+	Object
+	// Version changes with its attributes. It is "" for settings that were never made.
+	Version string
+	// Set has applied it, from the file From.
+	Set Key `json:",omitzero"`
+}
+
+// Form describes a kind to a program that edits its objects.
+type Form struct {
+	Name, About string
+	// Named and Namespaced say which parts its keys have. Removable is false if an Edit cannot remove its objects.
+	Named, Namespaced, Removable bool
+	Attributes                   []*Attribute
+	Defaults                     Tree
+	// Keys are those of the objects that the caller may read.
+	Keys []Key
 }
 
 // Verb says what happens to an object.

@@ -40,6 +40,8 @@ type Attribute struct {
 	// Mixed is set for a text that may have secrets within it, such as a command.
 	Mixed    bool
 	Required bool
+	// Optional is set if a zero value means something other than its absence. Lines is set for a text of several lines.
+	Optional, Lines bool
 	// Filled makes an empty value an error, because the attribute's absence allows anything.
 	Filled bool
 	// Block describes the body of a Nested or Repeated attribute.
@@ -76,6 +78,7 @@ func blockOf(t reflect.Type) *Block {
 		is := func(word string) bool { return slices.Contains(strings.Split(f.Tag.Get("is"), ","), word) }
 		a := &Attribute{Name: f.Tag.Get("json"), Doc: f.Tag.Get("doc"), index: f.Index}
 		a.Required, a.Filled, a.Mixed = is("required") || is("label"), is("filled"), is("mixed")
+		a.Optional, a.Lines = f.Type.Kind() == reflect.Pointer, is("lines")
 		a.describe(f.Type)
 		b.Attributes = append(b.Attributes, a)
 		if is("label") {

@@ -29,7 +29,7 @@ func newScheduler() any {
 type Ingress struct {
 	Email           string   `json:"email" doc:"Turns ACME on, with this contact address."`
 	Directory       string   `json:"directory" doc:"The ACME directory, if it is not Let's Encrypt's."`
-	DirectoryCA     string   `json:"directory_ca" doc:"Its root certificate in PEM form."`
+	DirectoryCA     string   `json:"directory_ca" is:"lines" doc:"Its root certificate in PEM form."`
 	BindingID       string   `json:"eab_id" doc:"The ID of an external account binding."`
 	BindingKey      Secret   `json:"eab_key" doc:"Its key. Without it, the stored one stays."`
 	Domain          string   `json:"domain" doc:"Routes without a host get a name below this domain."`
@@ -68,7 +68,7 @@ type Receiver struct {
 	To         []string `json:"to" doc:"The addresses that get e-mail."`
 	From       string   `json:"from" doc:"The address that sends it."`
 	Interval   Duration `json:"every" doc:"The time between two heartbeats."`
-	CA         string   `json:"ca" doc:"Authorities for its certificate, in PEM form."`
+	CA         string   `json:"ca" is:"lines" doc:"Authorities for its certificate, in PEM form."`
 }
 
 // Backup is the type of KindBackup.

@@ -99,7 +99,7 @@ type Policy struct {
 	JobID       string `json:"job" doc:"Only to those of this job."`
 	Group       string `json:"group" doc:"Only to those of this group."`
 	Task        string `json:"task" doc:"Only to this task."`
-	Rules       string `json:"rules" is:"required" doc:"The rules, as steppe acl policy apply reads them."`
+	Rules       string `json:"rules" is:"required,lines" doc:"The rules, in HCL. A change holds at once for every token that has the policy."`
 }
 
 // Role is the type of KindRole.
@@ -134,7 +134,7 @@ type AuthConfig struct {
 	OIDCScopes           []string          `json:"oidc_scopes" doc:"Scopes beside openid."`
 	AllowedRedirectURIs  []string          `json:"allowed_redirect_uris" doc:"Where a login may return to."`
 	JWKSURL              string            `json:"jwks_url" doc:"The address of the issuer's keys."`
-	JWKSCACert           string            `json:"jwks_ca_cert" doc:"The authority for that address."`
+	JWKSCACert           string            `json:"jwks_ca_cert" is:"lines" doc:"The authority for that address."`
 	JWTValidationPubKeys []string          `json:"jwt_validation_pub_keys" doc:"The issuer's keys in PEM form."`
 	BoundAudiences       []string          `json:"bound_audiences" doc:"A token must be for one of these."`
 	BoundIssuer          []string          `json:"bound_issuer" doc:"A token must be from one of these."`

@@ -20,6 +20,12 @@ func (k *Kind) Tree(spec any) Tree {
 	return k.Block().tree(reflect.ValueOf(spec).Elem(), reflect.ValueOf(k.New()).Elem())
 }
 
+// Defaults returns the attributes whose defaults are not zero.
+func (k *Kind) Defaults() Tree {
+	defaults := reflect.ValueOf(k.New()).Elem()
+	return k.Block().tree(defaults, reflect.Zero(defaults.Type()))
+}
+
 func (b *Block) tree(body, defaults reflect.Value) Tree {
 	tree := Tree{}
 	for _, a := range b.Attributes {

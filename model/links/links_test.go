@@ -37,8 +37,10 @@ func TestEverySourceIsALink(t *testing.T) {
 	g.DependsOn = []*model.Dependency{{Name: "seed", Job: "seed", Condition: model.ConditionCompleted}}
 	job.Settings = []*model.Setting{{Group: "web", Name: "PGHOST", Database: "shop-db"}, {Group: "web", Name: "PGPORT", Database: "shop-db"}}
 	g.Services[0].Routes = []*model.Route{{ForwardAuth: &model.RouteForwardAuth{URL: "http://login:9091/verify"}}}
-	g.Tasks[0].Templates = []*model.Template{{EmbeddedTmpl: `{{ range nomadService "Cache" }}{{ end }}{{- range service "v2.mail|any" }}{{ end }} service "no"`}}
-	g.NetworkPolicy = &model.NetworkPolicy{Outbound: &model.NetworkRules{Allow: []*model.NetworkRule{{Service: "queue", Ports: []string{"5672/tcp"}}, {Job: "*"}}}}
+	const template = `{{ range nomadService "Cache" }}{{ end }}{{- range service "v2.mail|any" }}{{ end }} service "no"`
+	g.Tasks[0].Templates = []*model.Template{{EmbeddedTmpl: template}}
+	allowed := []*model.NetworkRule{{Service: "queue", Ports: []string{"5672/tcp"}}, {Job: "*"}}
+	g.NetworkPolicy = &model.NetworkPolicy{Outbound: &model.NetworkRules{Allow: allowed}}
 	got := seq.Map(links.Of(job), func(l links.Link) string {
 		return fmt.Sprintf("%s %s%s:%d orders=%t needs=%t", l.Source, l.Job, l.Service, l.Port, l.Orders(), l.Needs())
 	})

@@ -21,6 +21,7 @@ const (
 	Waiting     = "waiting"  // no node can run it
 	Degraded    = "degraded" // a part of it runs, and another is in trouble
 	Scheduled   = "scheduled"
+	Unscheduled = "not scheduled"
 	OnDemand    = "on demand"
 )
 
@@ -29,7 +30,7 @@ var (
 	// An app has the first of these words that one of its processes has.
 	precedence = slices.Concat(troubles, []string{
 		Canary, Releasing, model.JobStatusPending, Starting, model.JobStatusRunning,
-		Idle, Scheduled, OnDemand, Stopped, Complete,
+		Idle, Scheduled, OnDemand, Unscheduled, Stopped, Complete,
 	})
 )
 
@@ -59,6 +60,8 @@ func OfProcess(job JobRow) Standing {
 		s.Word = Releasing
 	case starts:
 		s.Word = Starting
+	case job.Paused:
+		s = Standing{Word: Unscheduled, Cause: "its launches are turned off"}
 	case job.Periodic:
 		s.Word = Scheduled
 	case job.Parameterized:

@@ -12,6 +12,7 @@ func NewJobRow(job *model.Job, allocs []*model.AllocListStub, summary *model.Job
 		ID: job.ID, Namespace: job.Namespace, Name: job.Name, Type: job.Type, ParentID: job.ParentID, Set: job.Meta[model.MetaSet],
 		Images: images(job), Version: job.Version, SubmitTime: job.SubmitTime,
 		Stop: job.Stop, Periodic: job.Periodic != nil, Parameterized: job.IsParameterized(),
+		Paused:   job.Periodic != nil && !job.Periodic.Enabled,
 		Standing: OfJob(job, allocs).WithDeployment(d, job.JobModifyIndex),
 	}
 	if d != nil && d.Active() {

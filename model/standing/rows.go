@@ -14,6 +14,8 @@ type JobRow struct {
 	Version                       uint64
 	SubmitTime                    int64
 	Stop, Periodic, Parameterized bool
+	// Paused is set for a periodic job that launches nothing.
+	Paused bool `json:",omitempty" msg:",omitempty"`
 	// Wanted, Running and Unplaced count instances. Unplaced ones wait for a node.
 	Wanted, Running, Unplaced int
 	Standing                  Standing

@@ -383,79 +383,97 @@ func (z Capacity) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *JobRow) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 17
-	// string "ID"
-	o = append(o, 0xde, 0x0, 0x11, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Namespace"
-	o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "Name"
-	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Type"
-	o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
-	o = msgp.AppendString(o, z.Type)
-	// string "ParentID"
-	o = append(o, 0xa8, 0x50, 0x61, 0x72, 0x65, 0x6e, 0x74, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ParentID)
-	// string "Set"
-	o = append(o, 0xa3, 0x53, 0x65, 0x74)
-	o = msgp.AppendString(o, z.Set)
-	// string "Images"
-	o = append(o, 0xa6, 0x49, 0x6d, 0x61, 0x67, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Images)))
-	for za0001 := range z.Images {
-		o = msgp.AppendString(o, z.Images[za0001])
+	// check for omitted fields
+	zb0001Len := uint32(18)
+	var zb0001Mask uint32 /* 18 bits */
+	_ = zb0001Mask
+	if z.Paused == false {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
-	// string "Version"
-	o = append(o, 0xa7, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
-	o = msgp.AppendUint64(o, z.Version)
-	// string "SubmitTime"
-	o = append(o, 0xaa, 0x53, 0x75, 0x62, 0x6d, 0x69, 0x74, 0x54, 0x69, 0x6d, 0x65)
-	o = msgp.AppendInt64(o, z.SubmitTime)
-	// string "Stop"
-	o = append(o, 0xa4, 0x53, 0x74, 0x6f, 0x70)
-	o = msgp.AppendBool(o, z.Stop)
-	// string "Periodic"
-	o = append(o, 0xa8, 0x50, 0x65, 0x72, 0x69, 0x6f, 0x64, 0x69, 0x63)
-	o = msgp.AppendBool(o, z.Periodic)
-	// string "Parameterized"
-	o = append(o, 0xad, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x69, 0x7a, 0x65, 0x64)
-	o = msgp.AppendBool(o, z.Parameterized)
-	// string "Wanted"
-	o = append(o, 0xa6, 0x57, 0x61, 0x6e, 0x74, 0x65, 0x64)
-	o = msgp.AppendInt(o, z.Wanted)
-	// string "Running"
-	o = append(o, 0xa7, 0x52, 0x75, 0x6e, 0x6e, 0x69, 0x6e, 0x67)
-	o = msgp.AppendInt(o, z.Running)
-	// string "Unplaced"
-	o = append(o, 0xa8, 0x55, 0x6e, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64)
-	o = msgp.AppendInt(o, z.Unplaced)
-	// string "Standing"
-	o = append(o, 0xa8, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x69, 0x6e, 0x67)
-	// map header, size 2
-	// string "Word"
-	o = append(o, 0x82, 0xa4, 0x57, 0x6f, 0x72, 0x64)
-	o = msgp.AppendString(o, z.Standing.Word)
-	// string "Cause"
-	o = append(o, 0xa5, 0x43, 0x61, 0x75, 0x73, 0x65)
-	o = msgp.AppendString(o, z.Standing.Cause)
-	// string "Deployment"
-	o = append(o, 0xaa, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x6d, 0x65, 0x6e, 0x74)
-	if z.Deployment == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 3
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
 		// string "ID"
-		o = append(o, 0x83, 0xa2, 0x49, 0x44)
-		o = msgp.AppendString(o, z.Deployment.ID)
-		// string "Status"
-		o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
-		o = msgp.AppendString(o, z.Deployment.Status)
-		// string "AwaitsPromotion"
-		o = append(o, 0xaf, 0x41, 0x77, 0x61, 0x69, 0x74, 0x73, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x69, 0x6f, 0x6e)
-		o = msgp.AppendBool(o, z.Deployment.AwaitsPromotion)
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Type"
+		o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
+		o = msgp.AppendString(o, z.Type)
+		// string "ParentID"
+		o = append(o, 0xa8, 0x50, 0x61, 0x72, 0x65, 0x6e, 0x74, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ParentID)
+		// string "Set"
+		o = append(o, 0xa3, 0x53, 0x65, 0x74)
+		o = msgp.AppendString(o, z.Set)
+		// string "Images"
+		o = append(o, 0xa6, 0x49, 0x6d, 0x61, 0x67, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Images)))
+		for za0001 := range z.Images {
+			o = msgp.AppendString(o, z.Images[za0001])
+		}
+		// string "Version"
+		o = append(o, 0xa7, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+		o = msgp.AppendUint64(o, z.Version)
+		// string "SubmitTime"
+		o = append(o, 0xaa, 0x53, 0x75, 0x62, 0x6d, 0x69, 0x74, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendInt64(o, z.SubmitTime)
+		// string "Stop"
+		o = append(o, 0xa4, 0x53, 0x74, 0x6f, 0x70)
+		o = msgp.AppendBool(o, z.Stop)
+		// string "Periodic"
+		o = append(o, 0xa8, 0x50, 0x65, 0x72, 0x69, 0x6f, 0x64, 0x69, 0x63)
+		o = msgp.AppendBool(o, z.Periodic)
+		// string "Parameterized"
+		o = append(o, 0xad, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x69, 0x7a, 0x65, 0x64)
+		o = msgp.AppendBool(o, z.Parameterized)
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Paused"
+			o = append(o, 0xa6, 0x50, 0x61, 0x75, 0x73, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Paused)
+		}
+		// string "Wanted"
+		o = append(o, 0xa6, 0x57, 0x61, 0x6e, 0x74, 0x65, 0x64)
+		o = msgp.AppendInt(o, z.Wanted)
+		// string "Running"
+		o = append(o, 0xa7, 0x52, 0x75, 0x6e, 0x6e, 0x69, 0x6e, 0x67)
+		o = msgp.AppendInt(o, z.Running)
+		// string "Unplaced"
+		o = append(o, 0xa8, 0x55, 0x6e, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64)
+		o = msgp.AppendInt(o, z.Unplaced)
+		// string "Standing"
+		o = append(o, 0xa8, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x69, 0x6e, 0x67)
+		// map header, size 2
+		// string "Word"
+		o = append(o, 0x82, 0xa4, 0x57, 0x6f, 0x72, 0x64)
+		o = msgp.AppendString(o, z.Standing.Word)
+		// string "Cause"
+		o = append(o, 0xa5, 0x43, 0x61, 0x75, 0x73, 0x65)
+		o = msgp.AppendString(o, z.Standing.Cause)
+		// string "Deployment"
+		o = append(o, 0xaa, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x6d, 0x65, 0x6e, 0x74)
+		if z.Deployment == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 3
+			// string "ID"
+			o = append(o, 0x83, 0xa2, 0x49, 0x44)
+			o = msgp.AppendString(o, z.Deployment.ID)
+			// string "Status"
+			o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+			o = msgp.AppendString(o, z.Deployment.Status)
+			// string "AwaitsPromotion"
+			o = append(o, 0xaf, 0x41, 0x77, 0x61, 0x69, 0x74, 0x73, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x69, 0x6f, 0x6e)
+			o = msgp.AppendBool(o, z.Deployment.AwaitsPromotion)
+		}
 	}
 	return
 }
@@ -561,6 +579,12 @@ func (z *JobRow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Parameterized, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Parameterized")
+				return
+			}
+		case "Paused":
+			z.Paused, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Paused")
 				return
 			}
 		case "Wanted":
@@ -686,7 +710,7 @@ func (z *JobRow) Msgsize() (s int) {
 	for za0001 := range z.Images {
 		s += msgp.StringPrefixSize + len(z.Images[za0001])
 	}
-	s += 8 + msgp.Uint64Size + 11 + msgp.Int64Size + 5 + msgp.BoolSize + 9 + msgp.BoolSize + 14 + msgp.BoolSize + 7 + msgp.IntSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + 1 + 5 + msgp.StringPrefixSize + len(z.Standing.Word) + 6 + msgp.StringPrefixSize + len(z.Standing.Cause) + 11
+	s += 8 + msgp.Uint64Size + 11 + msgp.Int64Size + 5 + msgp.BoolSize + 9 + msgp.BoolSize + 14 + msgp.BoolSize + 7 + msgp.BoolSize + 7 + msgp.IntSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + 1 + 5 + msgp.StringPrefixSize + len(z.Standing.Word) + 6 + msgp.StringPrefixSize + len(z.Standing.Cause) + 11
 	if z.Deployment == nil {
 		s += msgp.NilSize
 	} else {

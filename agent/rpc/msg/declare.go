@@ -12,6 +12,8 @@ var (
 	}
 	DeclareApply  = rpc.Method[DeclareRequest, DeclareResponse]{Name: "Declare.Apply", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	DeclareExport = rpc.Method[ExportRequest, kinds.Export]{Name: "Declare.Export", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken}
+	DeclareForms  = rpc.Method[FormsRequest, FormsResponse]{Name: "Declare.Forms", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken.Unaudited()}
+	DeclareRead   = rpc.Method[ObjectQuery, kinds.Stored]{Name: "Declare.Read", Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides.Unaudited()}
 	DeclareOpen   = rpc.Method[OpenRequest, OpenResponse]{Name: "Declare.Open", Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides}
 	DeclareKey    = rpc.Method[Empty, SealingKeyResponse]{Name: "Declare.Key", Forward: rpc.Leader, Idempotent: true, Needs: rpc.AnyToken.Unaudited()}
 )
@@ -64,3 +66,12 @@ type OpenRequest struct {
 
 // OpenResponse has a value in clear.
 type OpenResponse struct{ Value []byte }
+
+// FormsRequest asks for the form of one kind, or for all.
+type FormsRequest struct{ Kind string }
+
+// FormsResponse has the kinds that can be edited.
+type FormsResponse struct{ Forms []kinds.Form }
+
+// ObjectQuery names an object of the table of kinds.
+type ObjectQuery struct{ Key kinds.Key }

@@ -73,6 +73,8 @@ type JobPlanRequest struct {
 	WriteOptions
 	Job  *model.Job
 	Diff bool
+	// Revert, if set, is planned in place of a registration. Job then only names the job.
+	Revert *JobRevertRequest `msg:",omitempty"`
 	// These are as in JobRegisterRequest.
 	PreserveCounts    bool
 	PreserveResources bool

@@ -17,10 +17,8 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kinds"
-	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/rules"
 	"github.com/steppe-project/steppe/model/verdict"
@@ -425,26 +423,6 @@ func (h *Handlers) stopWaitingRuns(snap *state.Snapshot, parent *model.Job) (sto
 		}
 	}
 	return stops
-}
-
-// maxDependents bounds the groups that a warning names.
-const maxDependents = 10
-
-// dependentsOf returns a warning that names the groups of other jobs that depend on a job being stopped.
-func dependentsOf(ctx context.Context, snap *state.Snapshot, job *model.Job) []string {
-	who := rpc.PrincipalOf(ctx)
-	var list []string
-	for _, l := range links.To(snap, job) {
-		isOther := l.From.Job != job && !l.From.Job.Stop
-		if l.Orders() && isOther && len(list) < maxDependents && who.May(acl.Namespace, l.User.Namespace, acl.ReadJob) {
-			seq.AddOnce(&list, l.User.Text(job))
-		}
-	}
-	if len(list) == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("other jobs depend on %q, and go on without it; what of them is started anew waits for it: %s",
-		job.ID, strings.Join(list, ", "))}
 }
 
 // jobEvaluate creates an evaluation of a job. With ForceReschedule, failed allocations are replaced now,

@@ -2,11 +2,18 @@ package admit
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/links"
 )
 
 // concernsDatabases reports whether a job, which may be nil, or its present version has a uses block for a database.
@@ -42,4 +49,24 @@ func checkLinks(snap *state.Snapshot, job, now *model.Job) error {
 		}
 	}
 	return fsm.RequireNewest(snap)
+}
+
+// maxDependents bounds the groups that a warning names.
+const maxDependents = 10
+
+// dependentsOf returns a warning that names the groups of other jobs that depend on a job being stopped.
+func dependentsOf(ctx context.Context, snap *state.Snapshot, job *model.Job) []string {
+	who := rpc.PrincipalOf(ctx)
+	var list []string
+	for _, l := range links.To(snap, job) {
+		isOther := l.From.Job != job && !l.From.Job.Stop
+		if l.Orders() && isOther && len(list) < maxDependents && who.May(acl.Namespace, l.User.Namespace, acl.ReadJob) {
+			seq.AddOnce(&list, l.User.Text(job))
+		}
+	}
+	if len(list) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("other jobs depend on %q, and go on without it; what of them is started anew waits for it: %s",
+		job.ID, strings.Join(list, ", "))}
 }

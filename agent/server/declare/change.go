@@ -166,6 +166,11 @@ func (h *Handlers) rehearse(ctx context.Context, r *msg.DeclareRequest, planning
 	if err != nil {
 		return nil, err
 	}
+	if c.Edit != nil {
+		if err := c.checkEdit(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err := c.openAll(); err != nil {
 		return nil, err
 	}
@@ -343,10 +348,15 @@ func (c *change) digest() (string, error) {
 		}
 	}
 	text, _ := json.Marshal(parts) // all of it has come as JSON
+	return c.sum(text, hasSecrets)
+}
+
+// sum identifies a text. Nobody can check a guess of its secrets with that.
+func (s *stage) sum(text []byte, hasSecrets bool) (string, error) {
 	if !hasSecrets {
 		return fmt.Sprintf("%.8x", sha256.Sum256(text)), nil
 	}
-	keys, err := c.keys()
+	keys, err := s.keys()
 	if err != nil {
 		return "", err
 	}

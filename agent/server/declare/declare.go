@@ -19,6 +19,7 @@ package declare
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
@@ -63,7 +64,9 @@ type Handlers struct {
 	writer proposal.Writer
 	// room bounds the plans and exports under way, and staging has one change at a time staged.
 	room, staging *keylock.Pool
-	opened        sealing.Cache
+	// editing keeps a second edit from comparing its version before the first is committed.
+	editing sync.Mutex
+	opened  sealing.Cache
 }
 
 // maxReaders is small, because each plan and export takes all cores and a fork of the state.
@@ -91,6 +94,8 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.DeclarePlan, inTurn(h, h.plan))
 	rpc.Handle(srv, msg.DeclareApply, h.apply)
 	rpc.Handle(srv, msg.DeclareExport, inTurn(h, h.export))
+	rpc.Handle(srv, msg.DeclareForms, h.forms)
+	rpc.Handle(srv, msg.DeclareRead, h.readObject)
 	rpc.Handle(srv, msg.DeclareOpen, h.openValue)
 	rpc.Handle(srv, msg.DeclareKey, h.publicKey)
 }
@@ -144,6 +149,10 @@ func (h *Handlers) apply(ctx context.Context, r *msg.DeclareRequest) (*msg.Decla
 		}
 		c.addPending(c.base)
 		return &msg.DeclareResponse{WriteMeta: msg.WriteMeta{Index: c.base.Index()}, Result: c.result}, nil
+	}
+	if r.Options.Edit != nil {
+		h.editing.Lock()
+		defer h.editing.Unlock()
 	}
 	for range attempts {
 		c, err := h.rehearse(ctx, r, false)

@@ -11,6 +11,9 @@ import (
 // removals returns the tasks for the members of the set that no file has. Jobs and apps go early, because their successors may
 // want their hosts and ports. The others go last, when nothing uses them any more.
 func (c *change) removals() (early, late []*task) {
+	if c.Edit != nil && c.Edit.Remove {
+		return nil, []*task{{about: &declaration{Key: c.Edit.Key}, run: c.removeEdited}}
+	}
 	if c.Set == (kinds.Key{}) {
 		return nil, nil
 	}

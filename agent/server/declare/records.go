@@ -26,6 +26,10 @@ func (s *stage) record(key kinds.Key) *kinds.Record {
 
 // conclude adds an object's step, and begins its record.
 func (c *change) conclude(d *declaration, step kinds.Step) error {
+	if c.Edit != nil {
+		c.result.Steps = append(c.result.Steps, step)
+		return nil
+	}
 	had := c.record(d.Key).Set
 	isForeign := had != kinds.Key{} && had != c.Set && step.Verb != kinds.Create && !c.Force
 	if isForeign && step.Verb.Changes() {

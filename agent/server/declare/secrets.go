@@ -104,17 +104,22 @@ func (s *sealer) seal(value string) string {
 
 // sealAll seals the secrets of a job or a block, and the copies of those and of other known ones within its texts.
 func (s *sealer) sealAll(spec any, known []string) error {
-	known = append(slices.Clip(known), seq.SortedKeys(s.texts)...)
-	_ = kinds.ReplaceValues(s.key.Kind, spec, func(v kinds.Value) (string, error) { // it changes nothing
-		return v.ReplaceSecrets(nil, func(secret string) string {
-			known = append(known, secret)
-			return secret
-		}), nil
-	})
+	known = secretsIn(s.key, spec, slices.Concat(known, seq.SortedKeys(s.texts)))
 	return kinds.ReplaceValues(s.key.Kind, spec, func(v kinds.Value) (string, error) {
 		text := v.ReplaceSecrets(known, s.seal)
 		return text, s.err
 	})
+}
+
+// secretsIn appends the secrets of a job or a block to a list.
+func secretsIn(key kinds.Key, spec any, list []string) []string {
+	_ = kinds.ReplaceValues(key.Kind, spec, func(v kinds.Value) (string, error) { // it changes nothing
+		return v.ReplaceSecrets(nil, func(secret string) string {
+			list = append(list, secret)
+			return secret
+		}), nil
+	})
+	return list
 }
 
 // secretsOf returns the values that a block has as secrets, and those that earlier versions of it have had.

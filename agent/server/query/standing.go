@@ -22,11 +22,12 @@ func one[Row any](row *Row) iter.Seq[*Row] {
 	}
 }
 
-// stubsOf returns the allocations of a job, without those of a purged job of the same name.
+// stubsOf returns the allocations of a job, without those of a purged job of the same name. A system job wants none on a deleted node.
 func stubsOf(snap *state.Snapshot, job *model.Job) []*model.AllocListStub {
 	var allocs []*model.AllocListStub
 	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
-		if a.Job == nil || a.Job.CreateIndex == job.CreateIndex {
+		isOfFormerNode := job.Type == model.JobTypeSystem && snap.Node(a.NodeID) == nil
+		if (a.Job == nil || a.Job.CreateIndex == job.CreateIndex) && !isOfFormerNode {
 			allocs = append(allocs, verdict.Stub(snap, a, false, true))
 		}
 	}

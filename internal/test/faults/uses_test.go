@@ -75,7 +75,8 @@ func TestAChainStartsInOrderAfterAPowerCut(t *testing.T) {
 	p.cli("network", "enable", "-range", networkRange)
 	p.cli("namespace", "apply", "front")
 	run := func(name, namespace, machine, blocks, first string) {
-		p.run(fmt.Sprintf(chainJob, name, namespace, machine, blocks, image, first+" || exit 7; sleep 2; exec openssl s_server -nocert -quiet -www -accept 8080"))
+		script := first + " || exit 7; sleep 2; exec openssl s_server -nocert -quiet -www -accept 8080"
+		p.run(fmt.Sprintf(chainJob, name, namespace, machine, blocks, image, script))
 	}
 	p.cli("node", "eligibility", "-disable", "m1")
 	p.cli("node", "eligibility", "-disable", "m2")

@@ -6,6 +6,7 @@ import { apps } from './apps.js';
 import { backups } from './backups.js';
 import { cluster } from './cluster.js';
 import { deploy } from './deploy.js';
+import { editing } from './editing.js';
 import { closeAll, closePages } from './harness.js';
 import { journey } from './journey.js';
 import { network } from './network.js';
@@ -30,6 +31,7 @@ describe('the console', () => {
   trash();
   timeline();
   deploy();
+  editing();
   views();
   network();
   access();

@@ -1,7 +1,7 @@
 // The everyday changes to an app, made in forms by a teammate who was invited as a developer.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync } from 'node:fs';
+import { mkdtempSync, readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import {
   agent,
@@ -147,6 +147,7 @@ function loadStandIn(name) {
     cp "$(command -v busybox)" bin/sh
     echo '#!/bin/sh' >bin/pg_isready
     { echo '#!/bin/sh'; echo echo 1; } >bin/psql
+    { echo '#!/bin/sh'; echo seq 100000; } >bin/pg_dump
     chmod +x bin/*
     tar cf layer.tar bin etc
     printf '${config}' "$(sha256sum layer.tar)" >config.json
@@ -154,6 +155,23 @@ function loadStandIn(name) {
     tar cf image.tar config.json manifest.json layer.tar
     "$STEPPE" image load image.tar`;
   execFileSync('sh', ['-ec', script], { cwd: mkdtempSync(`${process.env.BACKUPS}/image`), stdio: 'pipe' });
+}
+
+async function dumpAndCancelRestore(page) {
+  const [download] = await Promise.all([page.waitForEvent('download'), press(page, 'Download a dump')]);
+  const lines = readFileSync(await download.path(), 'utf8')
+    .trimEnd()
+    .split('\n');
+  assert.deepEqual([download.suggestedFilename(), lines.length, lines.at(-1)], ['blog-db.dump', 100000, '100000']);
+
+  await page.route('**/v1/operation/*/dump*', () => {}); // an upload that never ends
+  await press(page, 'Restore a dump');
+  await page.getByLabel('Dump', { exact: true }).setInputFiles(await download.path());
+  await Promise.all([page.waitForRequest('**/v1/operation/*/dump*'), press(page, 'Restore')]);
+  await confirm(page, 'Cancel');
+  await until('the restore is cancelled', async () =>
+    (await api('/v1/operations')).some(({ Subject, Status }) => Subject === 'blog-db' && Status === 'cancelled'),
+  );
 }
 
 async function addDatabaseAndCron() {
@@ -168,6 +186,7 @@ async function addDatabaseAndCron() {
   await confirm(page, 'Create');
   await see(page.getByRole('list', { name: 'Databases' }), 'blog-db');
   await isLive(page, 7);
+  await dumpAndCancelRestore(page);
   await press(page, 'Add a replica');
   await see(page, 'Give blog-db a replica?');
   await confirm(page, 'Cancel');

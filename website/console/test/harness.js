@@ -113,7 +113,9 @@ export async function newPage(options = {}) {
   context.setDefaultTimeout(patience);
   const page = await context.newPage();
   page.on('pageerror', (error) => faults.push(`${page.url()}: ${error.stack}`));
-  page.on('dialog', (dialog) => faults.push(`a dialog opened: ${dialog.message()}`));
+  page.on('dialog', (dialog) =>
+    dialog.type() === 'beforeunload' ? dialog.accept() : faults.push(`a dialog opened: ${dialog.message()}`),
+  );
   page.on('console', (message) => {
     if (/Content Security Policy|Trusted ?(HTML|Type|Script)/.test(message.text())) {
       faults.push(`${page.url()}: ${message.text()}`);

@@ -35,7 +35,7 @@ export async function allViews() {
       `/clients/${instance.NodeID}/timeline`,
       '/audit?action=job',
     ],
-    ...['/namespaces', '/quotas', '/tokens', '/trash', '/builds', '/operations', '/run?from=image'],
+    ...['/namespaces', '/quotas', '/setup', '/tokens', '/trash', '/builds', '/operations', '/run?from=image'],
   ];
 }
 
@@ -46,6 +46,7 @@ const forms = [
   '/tokens?do=teammate',
   '/apps/blog@default/releases?do=rollback',
   '/images?do=registry',
+  '/backups?do=backups',
   '/apps/mine@default/data?do=restore',
   '/apps/mine@default?do=delete',
 ];

@@ -20,8 +20,10 @@ type folder struct {
 	limit int
 	lines []*line
 	// open has the lines that take further events, by job.
-	open  map[jobKey]map[lineKey]*line
-	cutAt int64
+	open map[jobKey]map[lineKey]*line
+	// causes counts, for each app, the events that may have had an effect on its instances.
+	causes map[string]int
+	cutAt  int64
 }
 
 type jobKey struct{ namespace, job string }
@@ -37,10 +39,12 @@ type line struct {
 	// instances and nodes are filled once there is a second event.
 	instances, nodes map[string]bool
 	last             int64
+	// causes is its app's count when it began.
+	causes int
 }
 
 func newFolder(limit int) *folder {
-	return &folder{limit: limit, open: map[jobKey]map[lineKey]*line{}}
+	return &folder{limit: limit, open: map[jobKey]map[lineKey]*line{}, causes: map[string]int{}}
 }
 
 func (f *folder) add(e *timeline.Event) {
@@ -54,8 +58,9 @@ func (f *folder) add(e *timeline.Event) {
 	if e.Author != "" { // the autoscaler's reasons differ in their figures
 		key.reason = e.Reason
 	}
+	f.noteCause(e)
 	l := f.open[job][key]
-	repeat := l != nil && !l.dropped && e.Time-l.last <= foldWithin
+	repeat := l != nil && !l.dropped && e.Time-l.last <= foldWithin && (e.AllocID == "" || l.causes == f.causes[appOf(e)])
 	if repeat && !l.full {
 		l.take(e)
 		return
@@ -66,11 +71,23 @@ func (f *folder) add(e *timeline.Event) {
 	}
 	// With states that alternate, as in "went down, came back, went down", folding the first repeat would hide which came last.
 	alternates := slices.Contains([]string{timeline.Node, timeline.Server, timeline.Alert, timeline.Setting, timeline.Scale, timeline.Release}, e.Kind)
-	l = &line{Event: *e, last: e.Time, full: alternates && !repeat}
+	l = &line{Event: *e, last: e.Time, full: alternates && !repeat, causes: f.causes[appOf(e)]}
 	f.open[job][key] = l
 	f.lines = append(f.lines, l)
 	if len(f.lines) >= 2*max(f.limit, timeline.DefaultLimit) {
 		f.trim()
+	}
+}
+
+func appOf(e *timeline.Event) string { return e.Namespace + "/" + e.App }
+
+// noteCause keeps what instances do after a node's loss or drain, a promotion or a restart out of earlier lines.
+func (f *folder) noteCause(e *timeline.Event) {
+	for _, app := range e.Hit {
+		f.causes[app]++
+	}
+	if e.Kind == timeline.Rollout || e.Kind == timeline.Operation {
+		f.causes[appOf(e)]++
 	}
 }
 

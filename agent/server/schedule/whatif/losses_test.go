@@ -182,7 +182,8 @@ func loseEachNode(t *testing.T, seeds uint64) {
 					c.deploy(apps[i])
 				}
 				time.Sleep(time.Minute)
-				if c.lose(nodes[which], apps, &n); t.Failed() {
+				c.lose(nodes[which], apps, &n)
+				if t.Failed() {
 					t.Logf("the seed is %d", seed)
 				}
 			})
@@ -219,7 +220,8 @@ func TestUnsizedAppsSpreadByWhatTheyUse(t *testing.T) {
 				t.Fatalf("only these have their memory: %v", got)
 			}
 			var n score
-			if c.lose(nodes[which], apps, &n); n.up != len(apps) {
+			c.lose(nodes[which], apps, &n)
+			if n.up != len(apps) {
 				t.Errorf("without node %d: %+v", which, n)
 			}
 		})

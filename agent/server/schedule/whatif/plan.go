@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/steppe-project/steppe/agent/mask"
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -24,11 +26,7 @@ func (h *Handlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.Job
 	}
 	defer w.Close()
 	before := w.Store.Snapshot()
-	out, err := msg.JobRegister.Call(ctx, h.cfg.Admit(w), &msg.JobRegisterRequest{
-		WriteOptions: msg.WriteOptions{Namespace: r.Job.Namespace}, Job: r.Job,
-		PreserveCounts: r.PreserveCounts, PreserveResources: r.PreserveResources, KeepScaled: r.KeepScaled,
-		KeepSettings: r.KeepSettings,
-	})
+	out, err := submit(ctx, h.cfg.Admit(w), r)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +41,11 @@ func (h *Handlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.Job
 	}
 	resp.NextPeriodicLaunch = cron.NextLaunch(job, h.cfg.Now())
 	if r.Diff {
-		resp.Diff = jobdiff.Of(now, job, true)
+		shown := job
+		if r.Revert != nil { // that version may have a value that has become a secret since
+			shown, _ = mask.Changed(before, rpc.PrincipalOf(ctx), job.Namespace, job)
+		}
+		resp.Diff = jobdiff.Of(now, shown, true)
 	}
 	if out.EvalID == "" {
 		return resp, nil // a periodic or parameterized job has no allocations of its own
@@ -135,4 +137,18 @@ func nodeName(snap *state.Snapshot, id string) string {
 		return n.Name
 	}
 	return ""
+}
+
+// submit makes the change that a request wants planned.
+func submit(ctx context.Context, admit rpc.Caller, r *msg.JobPlanRequest) (*msg.JobRegisterResponse, error) {
+	options := msg.WriteOptions{Namespace: r.Job.Namespace}
+	if r.Revert != nil {
+		revert := *r.Revert
+		revert.WriteOptions, revert.JobID = options, r.Job.ID
+		return msg.JobRevert.Call(ctx, admit, &revert)
+	}
+	return msg.JobRegister.Call(ctx, admit, &msg.JobRegisterRequest{
+		WriteOptions: options, Job: r.Job, PreserveCounts: r.PreserveCounts, PreserveResources: r.PreserveResources,
+		KeepScaled: r.KeepScaled, KeepSettings: r.KeepSettings,
+	})
 }

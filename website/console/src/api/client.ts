@@ -61,6 +61,8 @@ export interface Options {
   method?: string;
   body?: unknown;
   signal?: AbortSignal;
+  /** changes is for a request with a signal that is no plan. */
+  changes?: boolean;
   /** secret is used instead of the saved token. */
   secret?: string;
   /** noBackup has a release that the request begins run its release command without a backup. */
@@ -89,8 +91,8 @@ export async function request(address: string, options: Options = {}): Promise<R
       },
     });
   } catch {
-    // A plan or a simulation is a PUT that changes nothing. Only those can be cancelled.
-    const outcome = method && !signal ? ' The change may have been made or not.' : '';
+    // A plan or a simulation is a PUT that changes nothing.
+    const outcome = method && (!signal || options.changes) ? ' The change may have been made or not.' : '';
     throw new ApiError(0, `The agent at ${location.host} does not answer.${outcome}`);
   }
   if (signal) {

@@ -18,6 +18,7 @@ export interface JobRow {
   SubmitTime: number;
   Stop: boolean;
   Periodic: boolean;
+  Paused?: boolean;
   Parameterized: boolean;
   Wanted: number;
   Running: number;

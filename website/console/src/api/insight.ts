@@ -105,5 +105,6 @@ export interface Forecast {
   Brake: { Engages: boolean } | null;
   Lasts: number;
   Unended?: string;
+  Risks?: { Down: boolean; Text: string }[] | null;
   Warnings: string[] | null;
 }

@@ -29,7 +29,7 @@ export interface Job {
   Datacenters: string[] | null;
   TaskGroups: TaskGroup[];
   Meta: Record<string, string> | null;
-  Periodic: { Spec: string; Specs: string[] | null; TimeZone: string } | null;
+  Periodic: { Enabled: boolean; ProhibitOverlap: boolean; Spec: string; Specs: string[] | null; TimeZone: string } | null;
   ParameterizedJob: { Payload: string; MetaRequired: string[] | null; MetaOptional: string[] | null } | null;
   ParentID: string;
   Stop: boolean;

@@ -32,6 +32,7 @@ export interface NodeAllocation extends Pick<Allocation, 'TaskGroup'> {
   JobID: string;
   ClientStatus: string;
   DesiredStatus: string;
+  ModifyTime: number;
   DesiredTransition: { Migrate: boolean | null };
   Volumes?: { ID: string; PluginID?: string }[];
   Job: { Type: string; TaskGroups: { Name: string; Count: number; DisruptionBudget?: object | null }[] } | null;

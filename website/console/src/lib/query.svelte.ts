@@ -3,6 +3,7 @@ import { untrack } from 'svelte';
 import { ApiError, costs, get, messageOf } from '../api/client';
 import { listeners, type ClusterEvent, type Listener, type Topic } from './live.svelte';
 import { session } from './session.svelte';
+import { isFrozen } from './unsaved';
 
 export interface QueryOptions<T> {
   /** topics are those whose events make it read again. */
@@ -39,6 +40,7 @@ export class Query<T> {
 
 /** Reader keeps a query current for one address. */
 class Reader<T> implements Listener {
+  #began = performance.now();
   #stop = new AbortController();
   #timer: ReturnType<typeof setTimeout> | undefined;
   #reading = false;
@@ -142,7 +144,8 @@ class Reader<T> implements Listener {
   }
 
   #show(data: T | undefined, error: ApiError | undefined): void {
-    if (!this.#stop.signal.aborted) {
+    const isKept = this.query.data !== undefined && isFrozen(this.#began);
+    if (!this.#stop.signal.aborted && !isKept) {
       this.query.data = data;
       this.query.error = error;
       this.query.stale = error !== undefined || document.hidden;

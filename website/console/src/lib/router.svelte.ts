@@ -1,5 +1,6 @@
 // The address bar holds the view and its filters, so that every link can be shared.
 import { url, type Params } from '../api/client';
+import { blocksLeaving } from './unsaved';
 
 export const base = '/ui';
 
@@ -47,6 +48,15 @@ class Router {
     this.read();
   }
 
+  /** follow takes the address that Back or Forward has led to. Browsers let no page refuse that, so it goes forward again. */
+  follow(): void {
+    if (blocksLeaving()) {
+      history.pushState(null, '', this.#address);
+    } else {
+      this.read();
+    }
+  }
+
   read(): void {
     this.#address = new URL(location.href);
   }
@@ -54,7 +64,7 @@ class Router {
 
 export const router = new Router();
 
-addEventListener('popstate', () => router.read());
+addEventListener('popstate', () => router.follow());
 
 addEventListener('click', (event) => {
   const link = event.target instanceof Element ? event.target.closest('a') : null;

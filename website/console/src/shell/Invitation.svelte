@@ -1,6 +1,6 @@
 <!-- @component Uses an invitation only after a click, because mail scanners and chat programs open links too. -->
 <script lang="ts">
-  import { messageOf } from '../api/client';
+  import { ApiError, messageOf, token } from '../api/client';
   import { sentence } from '../lib/format';
   import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
@@ -14,6 +14,7 @@
   let { code }: { code: string } = $props();
   let secret = $state('');
   let problem = $state('');
+  let isUsedUp = $state(false);
 
   async function accept(): Promise<void> {
     try {
@@ -21,6 +22,7 @@
       await session.logIn(secret);
     } catch (error) {
       problem = messageOf(error);
+      isUsedUp = error instanceof ApiError && error.status >= 400 && error.status < 500;
     }
   }
 </script>
@@ -36,13 +38,15 @@
         </code>.
       </p>
       <Code text={secret} />
-    {:else if problem}
+    {:else if isUsedUp}
       <Notice tone="bad" alert>{sentence(problem)}. Ask whoever invited you for a new link.</Notice>
     {:else}
       <p>This link works once, and logs this browser in to the cluster at {location.host}.</p>
+      {#if token()}<Notice tone="warn">This browser is logged in already. Accepting replaces that login.</Notice>{/if}
+      {#if problem}<Notice tone="bad" alert>The cluster has not answered. Try again.</Notice>{/if}
       <Button label="Accept the invitation" kind="primary" onclick={accept} />
     {/if}
-    {#if secret || problem}<Button label="Go to the console" kind="primary" onclick={() => router.replace('/ui/')} />{/if}
+    {#if secret || isUsedUp}<Button label="Go to the console" kind="primary" onclick={() => router.replace('/ui/')} />{/if}
   </Card>
 </main>
 

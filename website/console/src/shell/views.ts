@@ -25,6 +25,7 @@ import Routes from '../pages/routes/Routes.svelte';
 import Run from '../pages/run/Run.svelte';
 import Service from '../pages/services/Service.svelte';
 import Services from '../pages/services/Services.svelte';
+import Setup from '../pages/setup/Setup.svelte';
 import Namespaces from '../pages/tenants/Namespaces.svelte';
 import Quotas from '../pages/tenants/Quotas.svelte';
 import Audit from '../pages/timeline/Audit.svelte';
@@ -80,6 +81,7 @@ const plain: Record<string, [section: string, component: Component]> = {
   whatif: ['whatif', WhatIf],
   namespaces: ['namespaces', Namespaces],
   quotas: ['quotas', Quotas],
+  setup: ['setup', Setup],
   tokens: ['tokens', Tokens],
   administration: ['tokens', Tokens],
   settings: ['', Overview],

@@ -1,7 +1,7 @@
 <!--
 @component
 A button that changes the cluster. With children it first shows them in a dialog, as a question or a form. It reports
-the outcome, and has the page read everything again.
+the outcome, and has the page read everything again. What was typed holds the page until it is saved or cancelled.
 -->
 <script lang="ts">
   import { untrack, type Snippet } from 'svelte';
@@ -9,13 +9,16 @@ the outcome, and has the page read everything again.
   import { refreshAll } from '../lib/live.svelte';
   import { router } from '../lib/router.svelte';
   import { toasts } from '../lib/toasts.svelte';
+  import { hold } from '../lib/unsaved';
   import Button, { type Look } from './Button.svelte';
   import Dialog from './Dialog.svelte';
   import Notice from './Notice.svelte';
 
   interface Props extends Look {
     /** run makes the change, and may return the message that says so. */
-    run: () => Promise<string | undefined>;
+    run: (cancelled: AbortSignal) => Promise<string | undefined>;
+    /** attended is for work that needs this page, such as an upload. Its run ends with the signal; any other goes on. */
+    attended?: boolean;
     /** title and confirm are the dialog's heading and button. Both default to the label. */
     title?: string;
     confirm?: string;
@@ -29,10 +32,27 @@ the outcome, and has the page read everything again.
     children?: Snippet;
   }
 
-  let { run, title, confirm, large, ready = true, opens, onopen, onclose, children, ...look }: Props = $props();
+  let { run, attended, title, confirm, large, ready = true, opens, onopen, onclose, children, ...look }: Props = $props();
   let open = $state(false);
   let working = $state(false);
   let problem = $state('');
+  let typed = $state(false);
+  let blocked = $state(false);
+  let openedAt = 0;
+  let work: AbortController | undefined;
+  const goesOn = $derived(working && !attended);
+
+  $effect(() => {
+    if (open && typed) {
+      return hold({ onblocked: () => (blocked = true), freezes: attended ? 0 : openedAt });
+    }
+  });
+
+  $effect(() => {
+    if (working && attended) {
+      return hold();
+    }
+  });
 
   $effect(() => {
     if (children && router.param('do') === opens) {
@@ -46,7 +66,10 @@ the outcome, and has the page read everything again.
       void perform();
       return;
     }
-    problem = '';
+    if (working) {
+      return;
+    }
+    [problem, typed, blocked, openedAt] = ['', false, false, performance.now()];
     onopen?.();
     open = true;
   }
@@ -56,21 +79,31 @@ the outcome, and has the page read everything again.
     onclose?.();
   }
 
+  function cancel(): void {
+    if (attended) {
+      work?.abort();
+    }
+    close();
+    refreshAll();
+  }
+
   async function perform(event?: SubmitEvent): Promise<void> {
     event?.preventDefault();
     if (working) {
       return;
     }
-    working = true;
+    [working, problem, blocked, work] = [true, '', false, new AbortController()];
     try {
-      const message = await run();
+      const message = await run(work.signal);
       close();
       if (message) {
         toasts.done(message);
       }
     } catch (error) {
       problem = messageOf(error);
-      if (!open) {
+      if (work.signal.aborted) {
+        toasts.warn('That is cancelled. If its upload and build were over already, it goes on under Releases or Operations.');
+      } else if (!open) {
         toasts.failed(problem);
       }
     }
@@ -82,14 +115,15 @@ the outcome, and has the page read everything again.
 <span data-write><Button {...look} working={working && !open} onclick={press} /></span>
 
 {#if open}
-  <Dialog title={title ?? look.label} {large} onclose={close}>
-    <form class="stack" onsubmit={perform}>
+  <Dialog title={title ?? look.label} {large} onclose={cancel}>
+    <form class="stack" onsubmit={perform} oninput={() => (typed = true)}>
       {@render children?.()}
       {#if problem}
         <Notice tone="bad" alert>{problem}</Notice>
       {/if}
+      {#if blocked}<Notice tone="warn" alert>To leave this page, first finish or cancel this.</Notice>{/if}
       <div class="row buttons">
-        <Button label="Cancel" onclick={close} />
+        <Button label={goesOn ? 'Close, and let it go on' : 'Cancel'} onclick={cancel} />
         <Button
           label={confirm ?? look.label}
           kind={look.kind === 'danger' ? 'danger' : 'primary'}

@@ -1,9 +1,11 @@
 <!-- @component A secret that has just been made, and that cannot be read again. -->
 <script lang="ts">
+  import { hold } from '../lib/unsaved';
   import Button from './Button.svelte';
   import Code from './Code.svelte';
   import Dialog from './Dialog.svelte';
   import Field from './Field.svelte';
+  import Notice from './Notice.svelte';
 
   interface Props {
     title: string;
@@ -18,9 +20,14 @@
   let stored = $state(false);
   let attempts = $state(0);
   const mayClose = $derived(stored || !vital);
-</script>
+  let blocked = $state(false);
 
-<svelte:window onbeforeunload={(event) => mayClose || event.preventDefault()} />
+  $effect(() => {
+    if (!stored) {
+      return hold(vital ? {} : { onblocked: () => (blocked = true) }); // a vital one stands above all pages
+    }
+  });
+</script>
 
 {#key attempts}
   <Dialog {title} onclose={() => (mayClose ? onclose() : attempts++)}>
@@ -29,6 +36,7 @@
       <Code {text} />
       <p class="muted">{hint}</p>
       {#if vital}<Field label="I have stored it" inline><input type="checkbox" bind:checked={stored} /></Field>{/if}
+      {#if blocked}<Notice tone="warn" alert>To leave this page, first copy it, and press Done.</Notice>{/if}
       <Button label="Done" disabled={!mayClose} kind="primary" onclick={onclose} />
     </div>
   </Dialog>

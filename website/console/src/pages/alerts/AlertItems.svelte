@@ -12,7 +12,7 @@
   import InNamespace from '../../ui/InNamespace.svelte';
   import Status from '../../ui/Status.svelte';
   import Time from '../../ui/Time.svelte';
-  import { kindOf, maySilence, unsilence } from './silence';
+  import { isFor, kindOf, maySilence, unsilence } from './silence';
 
   let { alerts, silences }: { alerts: Alert[]; silences: Silence[] } = $props();
   const page = 30;
@@ -40,7 +40,9 @@
 
   async function silence(alert: Alert): Promise<string> {
     await put(url('/v1/alerts/silences', { namespace: alert.Namespace || '*' }), {
-      AlertID: alert.ID,
+      Kind: alert.Kind,
+      JobID: alert.JobID,
+      NodeID: alert.JobID ? undefined : alert.NodeID,
       For: length,
       Comment: comment,
     });
@@ -50,7 +52,7 @@
 
 <ul class="list">
   {#each alerts.slice(0, shown) as alert (alert.ID)}
-    {const own = $derived(silences.filter((each) => each.AlertID === alert.ID))}
+    {const own = $derived(silences.filter((each) => isFor(each, alert)))}
     <li class="row">
       <div class="stack tight text">
         <div class="row">
@@ -81,10 +83,14 @@
             icon={BellOff}
             small
             title="Silence the alert of {alert.Subject}"
-            onopen={() => (comment = '')}
+            onopen={() => ([comment, length] = ['', '4h'])}
             run={() => silence(alert)}
           >
-            <p>It stays on this page, but no receiver is told about it.</p>
+            <p>
+              This covers {alert.JobID || alert.NodeID ? 'its' : 'all'}
+              {kindOf(alert)} alerts, also those that return. They stay on this page. Receivers only learn the end of one that they
+              know.
+            </p>
             <Field label="For">
               <select bind:value={length}>
                 {#each Object.entries(lengths) as [value, label] (value)}<option {value}>{label}</option>{/each}

@@ -1,5 +1,6 @@
 import type { Silence } from '../../api/alerts';
 import { path, remove } from '../../api/client';
+import type { Alert } from '../../api/cluster';
 import { session } from '../../lib/session.svelte';
 
 /** maySilence takes an alert or a silence. Those of the cluster have no namespace, or "*". */
@@ -18,4 +19,11 @@ export async function unsilence(silences: Silence[]): Promise<string> {
 
 export function kindOf({ Kind }: { Kind?: string }): string {
   return Kind?.replaceAll('_', ' ') ?? '';
+}
+
+/** isFor reports whether a silence was made for an alert, or for an earlier one like it. */
+export function isFor(silence: Silence, { ID, Kind, Namespace, JobID, NodeID }: Alert): boolean {
+  const scope = (parts: (string | undefined)[]) => parts.map((part) => part ?? '').join(' ');
+  const own = scope([Kind, Namespace || '*', JobID, JobID ? '' : NodeID]);
+  return silence.AlertID === ID || own === scope([silence.Kind, silence.Namespace, silence.JobID, silence.NodeID]);
 }

@@ -5,6 +5,7 @@
   import type { AppName, Domain, DomainRules } from '../../api/apps';
   import Action from '../../ui/Action.svelte';
   import Field from '../../ui/Field.svelte';
+  import { hostsOf } from '../run/draft.svelte';
   import { change, verbatim } from './app';
 
   interface Props {
@@ -12,10 +13,11 @@
     service?: string;
     small?: boolean;
     existing?: Domain;
+    onopen?: () => void;
     children?: Snippet;
   }
 
-  let { app, service, small, existing, children }: Props = $props();
+  let { app, service, small, existing, onopen, children }: Props = $props();
   const before = $derived({ Host: '', Redirect: '', User: '', Compress: false, ...existing });
   const team = $derived({
     teamOnly: Boolean(before.Team),
@@ -45,13 +47,22 @@
     return Object.keys(rules).length > 0 ? rules : undefined;
   }
 
+  function reset(): void {
+    form = blank();
+    onopen?.();
+  }
+
   function save(): Promise<string> {
-    const host = form.Host.trim().replace(/^https?:\/\/|\/$/gi, ''); // people paste it from the address bar
-    return change(app, { Service: service, AddDomains: [host], DomainPort: form.port ?? 0, DomainRules: changedRules() });
+    return change(app, {
+      Service: service,
+      AddDomains: hostsOf(form.Host),
+      DomainPort: form.port ?? 0,
+      DomainRules: changedRules(),
+    });
   }
 </script>
 
-<Action {...look} kind={small ? 'plain' : 'primary'} {small} onopen={() => (form = blank())} run={save}>
+<Action {...look} kind={small ? 'plain' : 'primary'} {small} onopen={reset} run={save}>
   {#if !existing}
     <Field label="Host name" hint="At your DNS provider, point it to the public address of one or more nodes.">
       <input required placeholder="shop.example.com" {...verbatim} bind:value={form.Host} />

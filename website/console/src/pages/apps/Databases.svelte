@@ -7,8 +7,10 @@
   import { sentence } from '../../lib/format';
   import { links } from '../../lib/links';
   import { query } from '../../lib/query.svelte';
+  import { session } from '../../lib/session.svelte';
   import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
+  import Download from '../../ui/Download.svelte';
   import Field from '../../ui/Field.svelte';
   import Notice from '../../ui/Notice.svelte';
   import Status from '../../ui/Status.svelte';
@@ -19,6 +21,7 @@
   import NoBackup from './NoBackup.svelte';
   import ServiceChoice from './ServiceChoice.svelte';
   import { mayChange, reported, verbatim } from './app';
+  import { dump, endings } from './dump';
 
   let { status, copies }: { status: AppStatus; copies: Snippet<[string]> } = $props();
   const app = $derived(status.Settings);
@@ -139,6 +142,9 @@
           </div>
           <div class="row">
             {#if mayChange(app)}<NewPassword name={Name} namespace={app.Namespace} />{/if}
+            {#if Engine && session.may(app.Namespace, 'alloc-exec')}
+              <Download label="Download a dump" small name="{Name}.{endings[Engine]}" read={() => dump(app.Namespace, Name)} />
+            {/if}
             <RestoreDump namespace={app.Namespace} name={Name} engine={Engine} />
             {#if mayChange(app) && Name !== app.Name}
               <Action

@@ -26,8 +26,8 @@
     noWatch = false;
   }
 
-  async function upload(): Promise<string> {
-    const result = await deployFolder(status, folder, { noBackup, noWatch });
+  async function upload(signal: AbortSignal): Promise<string> {
+    const result = await deployFolder(status, folder, { noBackup, noWatch, signal });
     if (!result.Applied) {
       throw new Error(problemsOf(result).join(' '));
     }
@@ -45,7 +45,7 @@
 {:else if !Kind}
   <Button label="Deploy your code" icon={Rocket} kind="primary" href={links.run({ namespace, name: Name })} />
 {:else if Kind === 'code'}
-  <Action {...look} opens="deploy" title="Deploy {Name} again" confirm="Deploy" onopen={reset} run={upload}>
+  <Action {...look} opens="deploy" title="Deploy {Name} again" confirm="Deploy" onopen={reset} attended run={upload}>
     <Field label="Folder" hint="Its settings stay. Keep this page open until it is built.">
       <input type="file" webkitdirectory required bind:files={folder} />
     </Field>

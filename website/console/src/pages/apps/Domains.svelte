@@ -24,7 +24,7 @@
 
 <Card title="Domains" flush>
   {#snippet actions()}
-    {#if mayChange(app)}<AddDomain {app} {service} small>
+    {#if mayChange(app)}<AddDomain {app} {service} onopen={() => (service = '')} small>
         <ServiceChoice {app} bind:value={service} />
       </AddDomain>{/if}
   {/snippet}

@@ -17,7 +17,7 @@
     consents = false;
   }
 
-  async function start(): Promise<string> {
+  async function start(signal: AbortSignal): Promise<string> {
     const earlier = path`/v1/database/${name}/earlier`;
     if (choice === 'undo') {
       await put(url(earlier, { namespace, all: consents }));
@@ -27,7 +27,14 @@
       const { ID } = await put<{ ID: string }>(
         url(path`/v1/database/${name}/restore`, { namespace, size: file?.size, as_owner: consents }),
       );
-      await put(url(path`/v1/operation/${ID}/dump`, { namespace }), file);
+      try {
+        await put(url(path`/v1/operation/${ID}/dump`, { namespace }), file, { signal, changes: true });
+      } catch (error) {
+        if (signal.aborted) {
+          await remove(url(path`/v1/operation/${ID}`, { namespace })); // the whole file may have arrived
+        }
+        throw error;
+      }
     }
     return 'It has begun, and goes on without this page.';
   }
@@ -41,6 +48,7 @@
     title="Restore {name}"
     confirm={choice === 'discard' ? 'Erase' : 'Restore'}
     ready={choice !== 'dump' || file !== undefined}
+    attended={choice === 'dump'}
     onopen={reset}
     run={start}
   >

@@ -64,8 +64,9 @@ function usedBy(app: AppStatus, process: Process): Box[] {
     }
     return Jobs.filter((id) => !app.Databases?.includes(id)).flatMap((id) => {
       const own = (app.Processes ?? []).filter((other) => other.Job.ID === id && other !== process);
-      if (app.Jobs?.includes(id)) return own.map((other) => boxOf(app, other));
-      return foreign(id, links.job(Namespace, id), 'of another app');
+      return app.Jobs?.includes(id)
+        ? own.map((other) => boxOf(app, other))
+        : foreign(id, links.job(Namespace, id), 'of another app');
     });
   });
 }

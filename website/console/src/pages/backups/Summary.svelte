@@ -6,7 +6,7 @@
   import Facts from '../../ui/Facts.svelte';
   import Status from '../../ui/Status.svelte';
   import Time from '../../ui/Time.svelte';
-  import Schedule from './Schedule.svelte';
+  import EditObject from '../setup/EditObject.svelte';
   import { follows, isSaving, isVerifying, savesNothing, stamp } from './state';
 
   let { status, config }: { status: BackupStatus; config: BackupConfig } = $props();
@@ -77,7 +77,7 @@
   </Card>
   <Card title="Settings">
     {#snippet actions()}
-      {#if session.mayOn('Operator', 'write')}<Schedule settings={Settings} />{/if}
+      {#if session.mayOn('Operator', 'write')}<EditObject object={{ Kind: 'backup' }} label="Change" opens="backups" />{/if}
     {/snippet}
     <Facts
       facts={[

@@ -1,5 +1,6 @@
 <!-- @component Deploys source code from a folder or a repository. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import type { ApplyResult } from '../../api/apply';
   import type { Release } from '../../api/apps';
   import type { Connected } from '../../api/builds';
@@ -18,20 +19,13 @@
   import NoBackup from '../apps/NoBackup.svelte';
   import ReleaseNews from '../apps/ReleaseNews.svelte';
   import { isActive } from '../apps/app';
-  import { listOf, varsOf } from '../run/draft.svelte';
+  import { drafts, hostsOf, listOf, varsOf } from '../run/draft.svelte';
   import BuildList from './BuildList.svelte';
   import { deployFolder, problemsOf, usualPreviews } from './deploy';
 
   let { namespace }: { namespace: string } = $props();
-  const form = $state({
-    from: router.param('from') === 'git' ? 'git' : 'folder',
-    name: router.param('name'),
-    domains: '',
-    database: '',
-    vars: '',
-    previews: false,
-  });
-  const git = $state({ Repository: '', Branch: '', Dir: '', Token: '', Watch: true });
+  const form = untrack(() => drafts.code(namespace, router.param('name'), router.param('from') === 'git'));
+  const { git } = form;
   let noBackup = $state(false);
   let folder = $state<FileList>();
   let result = $state.raw<ApplyResult>();
@@ -49,16 +43,22 @@
         ?.join('-') ??
         ''),
   );
-  const settings = $derived({ Domains: listOf(form.domains), Databases: listOf(form.database) });
+  const settings = $derived({ Domains: hostsOf(form.domains), Databases: listOf(form.database) });
   const releases = query<Release[]>(() => result?.Release && url(path`/v1/app/${result.Set}/releases`, { namespace }), {
     busy: (all) => all.some(isActive),
   });
   const release = $derived(releases.data?.find((each) => each.Number === result?.Release?.Number) ?? result?.Release);
 
-  async function upload(): Promise<undefined> {
+  async function upload(signal: AbortSignal): Promise<undefined> {
     result = undefined;
-    result = await deployFolder({ Name: name, Namespace: namespace }, folder, { ...settings, Vars: varsOf(form.vars), noBackup });
+    result = await deployFolder({ Name: name, Namespace: namespace }, folder, {
+      ...settings,
+      Vars: varsOf(form.vars),
+      noBackup,
+      signal,
+    });
     noBackup = false;
+    drafts.forget(form);
   }
 
   async function connect(): Promise<undefined> {
@@ -69,6 +69,7 @@
       MaxPreviews: form.previews && git.Watch ? usualPreviews : undefined,
     };
     hook = await put<Connected>(url(path`/v1/app/${name}/git`, { namespace }), request);
+    drafts.forget(form);
     if (!git.Watch) {
       router.go(links.app(namespace, name));
     }
@@ -78,7 +79,7 @@
 <div class="columns">
   <Card title="Your code">
     {#snippet actions()}
-      <Action label="Deploy" kind="primary" disabled={!origin || !name} run={isFolder ? upload : connect} />
+      <Action label="Deploy" kind="primary" disabled={!origin || !name} attended={isFolder} run={isFolder ? upload : connect} />
     {/snippet}
     <div class="stack">
       <div class="row">

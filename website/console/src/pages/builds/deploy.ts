@@ -14,6 +14,7 @@ interface Options {
   Databases?: string[];
   noBackup: boolean;
   noWatch?: boolean;
+  signal: AbortSignal;
 }
 
 async function read(file: File): Promise<UploadedFile> {
@@ -33,7 +34,7 @@ export async function deployFolder(app: AppName, folder: FileList | undefined, o
     throw new Error(`This folder has more than ${maxFiles} files or 6 MiB. Deploy its repository, or use steppe deploy.`);
   }
   const body = { Files: await Promise.all(files.map(read)), Set: app.Name, Vars, Deploy: { Domains, Databases } };
-  return put<ApplyResult>(url('/v1/apply', { namespace: app.Namespace }), body, headers);
+  return put<ApplyResult>(url('/v1/apply', { namespace: app.Namespace }), body, { ...headers, changes: true });
 }
 
 export function problemsOf(result: ApplyResult | undefined): string[] {

@@ -35,11 +35,18 @@
 {/snippet}
 
 {#if row.ClientStatus === 'running'}
-  <Action label="Restart" icon={RotateCw} title="Restart {instanceName(row.Name)}?" run={restart}>
+  <Action label="Restart" icon={RotateCw} title="Restart {instanceName(row.Name)}?" onopen={() => (task = '')} run={restart}>
     <p>It restarts in place on {row.NodeName}, and does not answer until it is up again.</p>
     {@render choice()}
   </Action>
-  <Action label="Signal" icon={Radio} title="Send a signal to {instanceName(row.Name)}" confirm="Send" run={notify}>
+  <Action
+    label="Signal"
+    icon={Radio}
+    title="Send a signal to {instanceName(row.Name)}"
+    confirm="Send"
+    onopen={() => ([task, signal] = ['', 'SIGHUP'])}
+    run={notify}
+  >
     <Field label="Signal" hint="Many servers read their configuration again on SIGHUP. Other programs end.">
       <select bind:value={signal}>
         {#each signals as name (name)}<option>{name}</option>{/each}

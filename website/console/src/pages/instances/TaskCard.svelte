@@ -15,7 +15,9 @@
   let { task, row, allocation }: { task: Task; row: InstanceRow; allocation: Allocation } = $props();
   const state = $derived(allocation.TaskStates?.[task.Name]);
   const reserved = $derived(allocation.AllocatedResources?.Tasks?.[task.Name]);
-  const word = $derived(state?.Failed ? 'failed' : state?.State === 'dead' ? 'ended' : (state?.State ?? 'pending'));
+  const reported = $derived(state?.Failed ? 'failed' : state?.State === 'dead' ? 'ended' : (state?.State ?? 'pending'));
+  const isCutOff = $derived(['lost', 'unknown'].includes(row.ClientStatus) && state?.State !== 'dead');
+  const word = $derived(isCutOff ? row.ClientStatus : reported);
   const summary = $derived([
     typeof task.Config?.image === 'string' ? shortImage(task.Config.image) : task.Driver,
     task.Lifecycle && (task.Lifecycle.Sidecar ? 'sidecar' : task.Lifecycle.Hook),

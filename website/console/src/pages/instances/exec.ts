@@ -4,7 +4,7 @@ import { path, socket } from '../../api/client';
 import { base64, fromBase64 } from '../../lib/base64';
 import type { Tone } from '../../lib/tone';
 
-interface Output {
+export interface Output {
   stdout?: { data?: string };
   stderr?: { data?: string };
   result?: { exit_code?: number };

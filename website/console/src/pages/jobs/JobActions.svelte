@@ -47,11 +47,21 @@
   }
 </script>
 
+{#snippet overlap()}
+  <p>Its schedule lets no runs overlap, but this one starts even if another is under way.</p>
+{/snippet}
+
 {#if isTemplate(row) && !job.Stop}
   {#if job.ParameterizedJob && may('dispatch-job')}
     <Dispatch {job} parameters={job.ParameterizedJob} />
   {:else if !job.ParameterizedJob && may('submit-job', 'force-periodic-job', 'dispatch-job')}
-    <Action label="Launch now" icon={Play} kind="primary" run={launch} />
+    <Action
+      label="Launch now"
+      icon={Play}
+      kind="primary"
+      run={launch}
+      children={job.Periodic?.ProhibitOverlap ? overlap : undefined}
+    />
   {/if}
 {/if}
 {#if hasEnded && !job.ParentID && may('submit-job')}
@@ -68,8 +78,8 @@
 {#if !job.Stop && row.Standing.Word !== 'complete' && may('submit-job', 'deregister-job')}
   <Action label="Stop" opens="stop" icon={Square} kind="danger" title="Stop {fullName}?" run={stop}>
     <p>
-      {isTemplate(row) ? 'It launches nothing more.' : 'All of its instances end.'} Its versions and volumes stay, and you can start
-      it again.
+      {isTemplate(row) ? 'It launches nothing more.' : 'All of its instances end.'}
+      {job.ParentID ? 'A launch cannot be started again.' : 'Its versions and volumes stay, and you can start it again.'}
     </p>
   </Action>
 {:else if hasEnded && may('submit-job', 'purge-job')}

@@ -6,9 +6,9 @@
   import Loaded from '../../ui/Loaded.svelte';
   import PlanView from './PlanView.svelte';
 
-  let { job, keepCounts }: { job: Job; keepCounts?: boolean } = $props();
+  let { job }: { job: Job } = $props();
   const plan = query<Plan>(() => jobURL(job, 'plan'), {
-    load: (address, signal) => put(address, { Job: job, Diff: true, PreserveCounts: keepCounts }, { signal }),
+    load: (address, signal) => put(address, { Job: job, Diff: true }, { signal }),
   });
 </script>
 

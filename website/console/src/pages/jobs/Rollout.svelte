@@ -68,7 +68,7 @@
           No further instance is updated.
           {reverts
             ? 'The job goes back to its last stable version.'
-            : 'To go back to an earlier version, roll back under Releases.'}
+            : 'To go back to an earlier version, roll back under Versions.'}
         </p>
       </Action>
     {/if}

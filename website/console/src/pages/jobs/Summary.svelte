@@ -51,6 +51,7 @@
       `${a.Min} to ${a.Max} instances. ${sentence(a.Reason)}`,
     ]),
     ['Schedule', job.Periodic && `${job.Periodic.Specs?.join(', ') || job.Periodic.Spec} (${job.Periodic.TimeZone || 'UTC'})`],
+    ['Launches', row.Paused ? 'Turned off' : undefined],
     ['Launched by', job.ParentID, links.job(job.Namespace, job.ParentID)],
     ['Namespace', job.Namespace],
     ['Type', `${job.Type}, priority ${job.Priority}`],

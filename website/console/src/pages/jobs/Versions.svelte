@@ -1,17 +1,14 @@
 <!-- @component A job's versions, each with what it changed, and a way back to it. -->
 <script lang="ts">
-  import { Undo2 } from 'lucide';
   import { jobURL, type Deployment, type Diff, type Job } from '../../api/jobs';
   import { query } from '../../lib/query.svelte';
   import { session } from '../../lib/session.svelte';
-  import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
   import Loaded from '../../ui/Loaded.svelte';
   import Status from '../../ui/Status.svelte';
   import Time from '../../ui/Time.svelte';
   import DiffView from './DiffView.svelte';
-  import PlanOf from './PlanOf.svelte';
-  import { revert } from './operations';
+  import Revert from './Revert.svelte';
 
   let { job }: { job: Job } = $props();
   const about = () => job.ID;
@@ -21,11 +18,6 @@
   });
   const deployments = query<Deployment[]>(() => jobURL(job, 'deployments'), { topics: ['Deployment'], about });
   const mayRevert = $derived(!job.ParentID && session.may(job.Namespace, 'submit-job', 'revert-job'));
-
-  async function rollBack(version: number): Promise<string> {
-    await revert(job, version, true);
-    return `Rolling ${job.ID} back to version ${version}.`;
-  }
 </script>
 
 <Card flush>
@@ -44,19 +36,7 @@
               {#if version.Stop}<Status word="stopped" plain />{/if}
               {#if deployment?.Status === 'failed'}<Status word="failed" plain />{/if}
               <span class="grow muted small"><Time at={version.SubmitTime} /></span>
-              {#if i > 0 && !version.Stop && mayRevert}
-                <Action
-                  label="Roll back"
-                  icon={Undo2}
-                  small
-                  large
-                  title="Roll back to version {version.Version}?"
-                  run={() => rollBack(version.Version)}
-                >
-                  <p>Its settings become a new version, which is rolled out like any other. The number of instances stays.</p>
-                  {#if session.may(job.Namespace, 'submit-job', 'plan-job')}<PlanOf job={version} keepCounts />{/if}
-                </Action>
-              {/if}
+              {#if i > 0 && !version.Stop && mayRevert}<Revert {job} version={version.Version} />{/if}
             </div>
             {#if deployment?.Status === 'failed'}<p class="muted">{deployment.StatusDescription}</p>{/if}
             {#if diff}

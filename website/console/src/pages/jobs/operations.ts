@@ -33,7 +33,7 @@ export async function start(job: Job): Promise<void> {
   }
   const { newest, running } = await lastRunning(job);
   if (running) {
-    await revert(newest, running.Version); // this keeps the job's file
+    await put(jobURL(job, 'revert'), { JobVersion: running.Version, EnforcePriorVersion: newest.Version }); // this keeps its file
     return;
   }
   await register({ ...newest, Stop: false });
@@ -42,11 +42,6 @@ export async function start(job: Job): Promise<void> {
 /** register fails if the job has changed since it was read. */
 export async function register(job: Job): Promise<void> {
   await put(jobURL(job), { Job: job, EnforceIndex: true, JobModifyIndex: job.JobModifyIndex });
-}
-
-/** revert with CodeAndVariables keeps the counts, and takes back the variables that were applied with the job. */
-export async function revert(job: Job, version: number, CodeAndVariables = false): Promise<void> {
-  await put(jobURL(job, 'revert'), { JobVersion: version, EnforcePriorVersion: job.Version, CodeAndVariables });
 }
 
 /** sourceOf returns the file that a job came from. It is null for a job that was submitted without one. */

@@ -22,7 +22,7 @@ export function hasInstances(job: JobRow): boolean {
 
 export function kindOf(job: JobRow): string {
   if (isTemplate(job)) {
-    return job.Periodic ? 'scheduled' : 'on demand';
+    return job.Paused ? 'not scheduled' : job.Periodic ? 'scheduled' : 'on demand';
   }
   return job.Type;
 }

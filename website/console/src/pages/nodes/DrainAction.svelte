@@ -22,6 +22,10 @@
     [0, 'None: never stop by force'],
   ];
 
+  function reset(): void {
+    [deadline, keepSystem, moveVolumes] = [hour, false, false];
+  }
+
   async function drain(): Promise<string> {
     const DrainSpec = { ...spec, MoveVolumes: moveVolumes };
     await put(path`/v1/node/${row.ID}/drain`, { DrainSpec, AcceptLoss: acceptsLoss });
@@ -29,8 +33,10 @@
   }
 </script>
 
-<Action label="Drain" icon={LogOut} title="Drain {row.Name}?" confirm="Start drain" large run={drain}>
-  <p class="muted">The node takes no new work, and its instances move away a few at a time.</p>
+<Action label="Drain" icon={LogOut} title="Drain {row.Name}?" confirm="Start drain" large onopen={reset} run={drain}>
+  <p class="muted">
+    The node takes no new work, and its instances {deadline < 0 ? 'all stop at once' : 'move away a few at a time'}.
+  </p>
   <DrainLosses node={row.Name} bind:shown={acceptsLoss} />
   <DrainForecast id={row.ID} {spec} {moveVolumes} />
   <Field label="Deadline" hint="What has not left by then is stopped.">

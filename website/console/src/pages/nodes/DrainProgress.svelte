@@ -21,7 +21,9 @@
   const allocations = query<NodeAllocation[] | null>(() => path`/v1/node/${row.ID}/allocations`, { topics: ['Allocation'] });
   const isSystem = (allocation: NodeAllocation) => allocation.Job?.Type.startsWith('sys');
   const left = $derived((allocations.data ?? []).filter((each) => isLive(each) && !(drain.IgnoreSystemJobs && isSystem(each))));
-  const gone = $derived((allocations.data ?? []).filter((each) => !isLive(each) && each.DesiredTransition.Migrate).length);
+  const hasMoved = (allocation: NodeAllocation) =>
+    !isLive(allocation) && allocation.DesiredTransition.Migrate && allocation.ModifyTime / 1e6 >= Date.parse(drain.StartedAt);
+  const gone = $derived((allocations.data ?? []).filter(hasMoved).length);
 
   function reason(allocation: NodeAllocation): string {
     const group = allocation.Job?.TaskGroups.find((each) => each.Name === allocation.TaskGroup);

@@ -55,7 +55,7 @@
           href="/ui/apps"
           value={active.length}
           bad={troubled > 0}
-          note={troubled > 0 ? count(troubled, 'needs attention', 'need attention') : 'All are well'}
+          note={troubled > 0 ? count(troubled, 'needs attention', 'need attention') : 'None is down'}
         />
         <Figure
           label="Instances of apps"

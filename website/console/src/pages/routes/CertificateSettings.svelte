@@ -18,7 +18,7 @@
   async function save(present: Settings): Promise<string> {
     const { Updated } = await put<{ Updated: boolean }>(url(address, { cas: present.ModifyIndex }), { ...present, Email: email });
     if (!Updated) {
-      throw new Error('Somebody has changed these settings meanwhile. Try again.');
+      throw new Error('Somebody has changed these settings meanwhile. Cancel, and open them again.');
     }
     return email ? 'Certificates are now ordered for every public domain.' : 'No more certificates are ordered.';
   }

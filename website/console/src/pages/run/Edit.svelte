@@ -17,10 +17,8 @@
 
   async function open(): Promise<{ job: Job; draft: FilesDraft }> {
     const job = await get<Job>(address);
-    const key = `${address} ${job.Version}`;
-    const draft = drafts.edits.get(key) ?? (await draftOf(job));
-    drafts.edits.set(key, draft);
-    return { job, draft };
+    const fresh = await draftOf(job);
+    return { job, draft: drafts.of(['job', address, job.Version], () => fresh) };
   }
 
   async function draftOf(job: Job): Promise<FilesDraft> {

@@ -60,7 +60,9 @@
           in {step.Namespace}
         </span>{/if}
     </div>
-    {#if step.Note}<p class="muted">{sentence(step.Note)}</p>{/if}
+    {#if step.Note}<p class="muted">
+        {sentence(step.Note.replace('-prune', 'the last option under “Project and variables”'))}
+      </p>{/if}
     {#if step.Keys}<pre>{step.Keys}</pre>{/if}
     {#if step.Plan && step.Verb !== 'unchanged'}<PlanView plan={step.Plan} />{/if}
   </div>

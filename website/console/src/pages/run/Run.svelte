@@ -24,9 +24,10 @@
   const asked = $derived(router.segments[0] === 'jobs' ? 'files' : router.param('from') || (router.param('image') && 'image'));
   const from = $derived(tabs.find(({ id }) => id === asked)?.id ?? '');
 
-  drafts.image.image ||= router.param('image');
-  drafts.image.ports ||= router.param('port');
-  drafts.files.set = router.param('project') || drafts.files.set;
+  const app = $derived({ name: router.param('name'), project: router.param('project') });
+  const draft = $derived(
+    from === 'files' ? drafts.files(namespace, app.project) : drafts.image(router.param('image'), router.param('port')),
+  );
 </script>
 
 {#if !allowed.includes(namespace)}
@@ -47,12 +48,12 @@
         </label>
       {/if}
     {/snippet}
-    <Tabs {tabs} current={from} href={(id) => links.run({ from: id, namespace: router.param('namespace') })} />
-    {#key `${from} ${namespace}`}
+    <Tabs {tabs} current={from} href={(id) => links.run({ from: id, namespace: router.param('namespace'), ...app })} />
+    {#key JSON.stringify([from, namespace, app])}
       {#if !from}
         <DeployForm {namespace} />
       {:else}
-        <Workbench draft={from === 'files' ? drafts.files : drafts.image} {namespace} />
+        <Workbench {draft} {namespace} />
       {/if}
     {/key}
   </Page>

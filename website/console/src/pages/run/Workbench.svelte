@@ -2,12 +2,13 @@
 <script lang="ts">
   import { ClipboardList, Play } from 'lucide';
   import { untrack } from 'svelte';
-  import type { ApplyResult } from '../../api/apply';
+  import type { ApplyResult, ApplyStep } from '../../api/apply';
   import { messageOf, put, url } from '../../api/client';
   import { count, sentence } from '../../lib/format';
   import { links, projectOf } from '../../lib/links';
   import { live } from '../../lib/live.svelte';
   import { router } from '../../lib/router.svelte';
+  import { hold } from '../../lib/unsaved';
   import Action from '../../ui/Action.svelte';
   import Button from '../../ui/Button.svelte';
   import Card from '../../ui/Card.svelte';
@@ -45,7 +46,8 @@
   const body = $derived(asked.body);
   const result = $derived(body ? planned?.result : undefined);
   const isCurrent = $derived(body !== undefined && planned?.body === body);
-  const changes = $derived((result?.Steps ?? []).filter((step) => !['unchanged', 'differs'].includes(step.Verb)));
+  const isChange = (step: ApplyStep) => !['unchanged', 'differs'].includes(step.Verb);
+  const changes = $derived((result?.Steps ?? []).filter(isChange));
   const ready = $derived(isCurrent && !result?.Problems?.length && changes.length > 0);
   const removals = $derived(changes.filter((step) => step.Verb === 'remove'));
 
@@ -62,6 +64,13 @@
       clearTimeout(timer);
       stop.abort();
     };
+  });
+
+  const untouched = untrack(() => editing && body);
+  $effect(() => {
+    if (body && body !== untouched) {
+      return hold();
+    }
   });
 
   async function plan(address: string, text: string, signal: AbortSignal): Promise<void> {
@@ -88,7 +97,7 @@
       attempt++; // the cluster may have changed, and so the plan
       throw error;
     }
-    const done = (applied.Steps ?? []).filter((step) => step.Done);
+    const done = (applied.Steps ?? []).filter((step) => step.Done && isChange(step));
     if (!applied.Applied) {
       planned = { body: text, result: applied };
       throw new Error(
@@ -147,6 +156,9 @@
         <Notice tone="bad">{asked.problem}</Notice>
       {:else if result}
         <Preview {result} {editing} onshow={form?.show} />
+        {#if !editing && result.Report?.length}
+          <p class="small muted">Keep these files: this page cannot open them again once they are applied.</p>
+        {/if}
         {#if changes.some((step) => step.Kind === 'job' && step.Verb === 'update')}<NoBackup bind:checked={noBackup} />{/if}
       {:else if body && planned?.problem}
         <Notice tone="bad" title="Could not make a plan">

@@ -17,6 +17,11 @@ export function listOf(text: string): string[] {
   return text.split(/[\s,]+/).filter(Boolean);
 }
 
+/** hostsOf takes host names also as people paste them from the address bar. */
+export function hostsOf(text: string): string[] {
+  return listOf(text).map((host) => host.replace(/^https?:\/\/|\/$/gi, ''));
+}
+
 export function varsOf(text: string): Record<string, string> {
   const pairs = linesOf(text).map((line) => {
     const [, name, value] = /^([^=\s]+)\s*=\s*(.*)$/.exec(line) ?? [];
@@ -26,6 +31,16 @@ export function varsOf(text: string): Record<string, string> {
     return [name, value];
   });
   return Object.fromEntries(pairs);
+}
+
+export class CodeDraft {
+  from = $state('folder');
+  name = $state('');
+  domains = $state('');
+  database = $state('');
+  vars = $state('');
+  previews = $state(false);
+  git = $state({ Repository: '', Branch: '', Dir: '', Token: '', Watch: true });
 }
 
 export class ImageDraft {
@@ -54,7 +69,7 @@ export class ImageDraft {
         Name: this.name.trim(),
         Command: wordsOf(this.command),
         Ports: listOf(this.ports),
-        Domains: listOf(this.domains),
+        Domains: hostsOf(this.domains),
         DomainPort: this.domainPort ?? 0,
         Env: linesOf(this.env),
         Secrets: linesOf(this.secrets),
@@ -127,20 +142,34 @@ export class FilesDraft {
   }
 }
 
-class Drafts {
-  image = $state.raw(new ImageDraft());
-  files = $state.raw(new FilesDraft());
-  /** edits are by the job and version that they began from. */
-  edits = new Map<string, FilesDraft>();
+type Draft = CodeDraft | ImageDraft | FilesDraft;
 
-  forget(draft: ImageDraft | FilesDraft): void {
-    if (draft === this.image) {
-      this.image = new ImageDraft();
-    } else if (draft === this.files) {
-      this.files = new FilesDraft();
-    } else {
-      this.edits.clear();
-    }
+/** Drafts has one draft for each form and app, so that nothing of one app's reaches another's. */
+class Drafts {
+  #all = new Map<string, Draft>();
+
+  /** of returns the draft with a key, which begin makes if there is none. */
+  of<T extends Draft>(key: unknown[], begin: () => T): T {
+    const text = JSON.stringify(key);
+    const draft = (this.#all.get(text) as T | undefined) ?? begin();
+    this.#all.set(text, draft);
+    return draft;
+  }
+
+  code(namespace: string, name: string, fromGit: boolean): CodeDraft {
+    return this.of(['code', namespace, name], () => Object.assign(new CodeDraft(), { name, from: fromGit ? 'git' : 'folder' }));
+  }
+
+  image(image: string, ports: string): ImageDraft {
+    return this.of(['image', image], () => Object.assign(new ImageDraft(), { image, ports }));
+  }
+
+  files(namespace: string, set: string): FilesDraft {
+    return this.of(['files', set && namespace, set], () => Object.assign(new FilesDraft(), { set }));
+  }
+
+  forget(draft: Draft): void {
+    this.#all.forEach((other, key) => other === draft && this.#all.delete(key));
   }
 }
 

@@ -1,7 +1,7 @@
 <script lang="ts">
-  import { Plus, Trash2 } from 'lucide';
-  import type { Namespace, Quota } from '../../api/access';
-  import { ApiError, get, path, put, remove, url } from '../../api/client';
+  import { Trash2 } from 'lucide';
+  import type { Namespace } from '../../api/access';
+  import { path, remove, url } from '../../api/client';
   import { narrowed } from '../../lib/filters';
   import { count } from '../../lib/format';
   import { jobRows } from '../../lib/lists';
@@ -9,17 +9,14 @@
   import { session } from '../../lib/session.svelte';
   import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
-  import Field from '../../ui/Field.svelte';
   import FilterBar from '../../ui/FilterBar.svelte';
   import Loaded from '../../ui/Loaded.svelte';
   import NoMatch from '../../ui/NoMatch.svelte';
   import Page from '../../ui/Page.svelte';
   import Table from '../../ui/Table.svelte';
+  import EditObject from '../setup/EditObject.svelte';
 
-  const blank = { Name: '', Description: '', Quota: '' };
-  let form = $state({ ...blank });
   const namespaces = query<Namespace[]>(() => '/v1/namespaces');
-  const quotas = query<Quota[] | null>(() => session.management && '/v1/quotas');
   const jobs = jobRows();
   const all = $derived(namespaces.data ?? []);
   const rows = $derived(narrowed(all, [], (namespace) => [namespace.Name, namespace.Description]));
@@ -46,17 +43,6 @@
     return parts.filter(Boolean).join('; ');
   }
 
-  async function create(): Promise<string> {
-    const Name = form.Name.trim();
-    // The same request would replace the settings of a namespace that exists.
-    if ((await get<Namespace[]>('/v1/namespaces')).some((namespace) => namespace.Name === Name)) {
-      throw new ApiError(409, `There is a namespace ${Name} already.`);
-    }
-    await put('/v1/namespace', { ...form, Name });
-    await session.check();
-    return `Namespace ${Name} is created.`;
-  }
-
   async function destroy({ Name }: Namespace): Promise<string> {
     await remove(path`/v1/namespace/${Name}`);
     await session.check();
@@ -69,6 +55,7 @@
   {#if Quota}<a href={url('/ui/quotas', { q: Quota })}>{Quota}</a>{/if}
 {/snippet}
 {#snippet buttons(namespace: Namespace)}
+  <EditObject object={{ Kind: 'namespace', Name: namespace.Name }} iconOnly />
   {#if namespace.Name !== 'default'}
     <Action
       label="Delete {namespace.Name}"
@@ -86,22 +73,7 @@
 
 <Page title="Namespaces" lead="They keep the apps, variables and permissions of teams or stages apart.">
   {#snippet actions()}
-    {#if session.management}
-      <Action label="New namespace" icon={Plus} kind="primary" confirm="Create" onopen={() => (form = { ...blank })} run={create}>
-        <Field label="Name" hint="Letters, digits and dashes.">
-          <input required spellcheck="false" autocapitalize="off" bind:value={form.Name} />
-        </Field>
-        <Field label="Description"><input bind:value={form.Description} /></Field>
-        {#if quotas.data?.length}
-          <Field label="Quota">
-            <select bind:value={form.Quota}>
-              <option value="">None</option>
-              {#each quotas.data as { Name } (Name)}<option>{Name}</option>{/each}
-            </select>
-          </Field>
-        {/if}
-      </Action>
-    {/if}
+    {#if session.management}<EditObject object={{ Kind: 'namespace' }} verb="New" />{/if}
   {/snippet}
 
   <FilterBar search="Search by name" {all} filters={[]} summary={count(rows.length, 'namespace')} />
@@ -125,7 +97,7 @@
           },
           { title: 'Rules', value: rulesOf, muted: true, wide: true, hidden: !all.some(rulesOf) },
           { title: 'Jobs', value: jobsIn, width: 116, right: true },
-          { title: 'Actions', cell: buttons, width: 60, right: true, untitled: true, hidden: !session.management },
+          { title: 'Actions', cell: buttons, width: 100, right: true, untitled: true, hidden: !session.management },
         ]}
       >
         {#snippet empty()}<NoMatch noun="namespace" />{/snippet}

@@ -8,7 +8,6 @@
   import { query } from '../../lib/query.svelte';
   import { session } from '../../lib/session.svelte';
   import Card from '../../ui/Card.svelte';
-  import Code from '../../ui/Code.svelte';
   import Empty from '../../ui/Empty.svelte';
   import FilterBar from '../../ui/FilterBar.svelte';
   import Forbidden from '../../ui/Forbidden.svelte';
@@ -16,6 +15,7 @@
   import Meter from '../../ui/Meter.svelte';
   import NoMatch from '../../ui/NoMatch.svelte';
   import Page from '../../ui/Page.svelte';
+  import EditObject from '../setup/EditObject.svelte';
 
   type Row = Quota & { used: Limit[]; namespaces: string[] };
 
@@ -49,11 +49,15 @@
 
   const allowed = $derived(session.seesQuotas);
   const quotas = query(() => allowed && '/v1/quotas', { topics: ['Job'], load });
+  const mayChange = $derived(session.mayOn('Quota', 'write'));
   const all = $derived(quotas.data ?? []);
   const rows = $derived(narrowed(all, [], (quota) => [quota.Name, quota.Description, ...quota.namespaces]));
 </script>
 
 <Page title="Quotas" lead="Limits on what the apps of a namespace may reserve and store.">
+  {#snippet actions()}
+    {#if mayChange}<EditObject object={{ Kind: 'quota' }} verb="New" start={{ limit: [{ region_limit: {} }] }} />{/if}
+  {/snippet}
   {#if allowed}
     {#if all.length > 0}<FilterBar
         search="Search by name or namespace"
@@ -68,6 +72,10 @@
             <span class="muted small">
               {quota.namespaces.length > 0 ? `For ${quota.namespaces.join(', ')}` : 'Not used by a namespace'}
             </span>
+            {#if mayChange}
+              <EditObject object={{ Kind: 'quota', Name: quota.Name }} iconOnly />
+              <EditObject object={{ Kind: 'quota', Name: quota.Name }} verb="Delete" iconOnly />
+            {/if}
           {/snippet}
           {#if quota.Description}<p class="muted">{quota.Description}</p>{/if}
           {#each quota.Limits ?? [] as { Region, RegionLimit }, i (i)}
@@ -91,9 +99,9 @@
           {:else}
             <Empty icon={Gauge} title="There are no quotas">
               <p>
-                A <a href={links.manual('quotas')}>quota</a> keeps one team from taking the whole cluster. This writes an example:
+                A <a href={links.manual('quotas')}>quota</a> keeps one team from taking the whole cluster. Make one here, and name
+                it in the <a href="/ui/namespaces">namespace</a>.
               </p>
-              <Code text="steppe quota init" />
             </Empty>
           {/if}
         </Card>

@@ -43,8 +43,11 @@
     return links.moment(App ? { namespace: Namespace, app: App } : { ...scope, node: scope.app ? '' : Node }, Time / 1e6);
   }
 
-  function repeats({ Count = 1, Instances = 1, Until }: TimelineEvent): string {
-    return Until && Count > Instances ? `${whole(Count)} times until ${stamp(Until)}` : '';
+  function repeats({ Count = 1, Instances = 1, Time, Until }: TimelineEvent): string {
+    if (Until && Count > Instances) {
+      return `${whole(Count)} times until ${stamp(Until)}`;
+    }
+    return Until && Until - Time >= 10e9 ? `until ${stamp(Until)}` : '';
   }
 </script>
 

@@ -39,7 +39,9 @@
   onopen={() => (form = blank())}
   run={add}
 >
-  <Field label="Name" hint="Their releases and the audit log carry it."><input required bind:value={form.name} /></Field>
+  <Field label="Name" hint="Their releases and the audit log carry it.">
+    <input required pattern=".*\S.*" bind:value={form.name} />
+  </Field>
   <div class="stack tight" role="radiogroup" aria-label="Role">
     {#each Object.entries(roles) as [value, hint] (value)}
       <Field label={sentence(value)} {hint} inline><input type="radio" name={group} {value} bind:group={form.role} /></Field>

@@ -12,6 +12,7 @@
   import FilterBar from '../../ui/FilterBar.svelte';
   import Loaded from '../../ui/Loaded.svelte';
   import NoMatch from '../../ui/NoMatch.svelte';
+  import Notice from '../../ui/Notice.svelte';
   import Status from '../../ui/Status.svelte';
   import Table from '../../ui/Table.svelte';
   import Time from '../../ui/Time.svelte';
@@ -21,6 +22,7 @@
   const nameOf = (token: Token) => token.Person?.Name || token.Name || shortID(token.AccessorID);
   const isOwn = (token: Token) => token.AccessorID === session.permissions?.AccessorID;
   const all = $derived(tokens.data ?? []);
+  const isLasting = (token: Token) => token.Type === 'management' && !token.ExpirationTime;
   const rows = $derived(narrowed(all, [], (token) => [nameOf(token), token.Name, token.AccessorID, rightsOf(token)]));
 
   function rightsOf(token: Token): string {
@@ -53,6 +55,11 @@
     <Action label="New login link for {nameOf(token)}" icon={Link} small iconOnly run={() => invite(token)} />
     <Action label="Delete {nameOf(token)}" icon={Trash2} kind="danger" small iconOnly confirm="Delete" run={() => destroy(token)}>
       <p>Whoever uses this token is locked out at once. This cannot be undone.</p>
+      {#if isLasting(token) && all.filter(isLasting).length === 1}
+        <Notice tone="bad" title="This is the last administrator whose access never ends">
+          Once the others have expired, nobody can manage the cluster. First make another such token.
+        </Notice>
+      {/if}
     </Action>
   {/if}
 {/snippet}

@@ -11,10 +11,10 @@
   import Page from '../../ui/Page.svelte';
   import Secret from '../../ui/Secret.svelte';
   import Tabs from '../../ui/Tabs.svelte';
+  import EditObject from '../setup/EditObject.svelte';
   import AddTeammate from './AddTeammate.svelte';
   import NewToken from './NewToken.svelte';
   import Policies from './Policies.svelte';
-  import PolicyAction from './PolicyAction.svelte';
   import TokenTable from './TokenTable.svelte';
   import { invitation } from './team';
 
@@ -26,6 +26,7 @@
     { id: '', label: 'Tokens' },
     { id: 'policies', label: 'Policies' },
   ];
+  const example = 'namespace "default" {\n  policy = "read"\n}\n\nnode {\n  policy = "read"\n}\n';
   let invited = $state<{ name: string; link: string }>();
 
   async function invite(token: Token): Promise<undefined> {
@@ -35,7 +36,11 @@
 
 <Page title="People and tokens" lead="A token is a login for a person or a program. Its policies say what it may do.">
   {#snippet actions()}
-    {#if allowed && current}<PolicyAction />{:else if allowed}<NewToken policies={policies.data ?? []} />
+    {#if allowed && current}<EditObject
+        object={{ Kind: 'policy' }}
+        verb="New"
+        start={{ rules: example }}
+      />{:else if allowed}<NewToken policies={policies.data ?? []} />
       <AddTeammate {invite} />
     {/if}
   {/snippet}
@@ -61,7 +66,7 @@
   <Secret
     title="Send this link to {invited.name}"
     text={invited.link}
-    hint="It logs in whoever accepts it first, within a week. If they reach this cluster at another address, put that in the link."
+    hint="It logs in whoever accepts it first, within a week and before their access ends. If they reach this cluster at another address, put that in the link."
     onclose={() => (invited = undefined)}
   />
 {/if}

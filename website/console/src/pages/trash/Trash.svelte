@@ -74,8 +74,10 @@
   {#if may(entry, 'write', 'register-job', 'host-volume-create')}
     <Action label="Bring back {entry.Name}" icon={Undo2} small iconOnly confirm="Bring back" run={() => undo(entry)}>
       <p>
-        It comes back with {{ volume: 'its data', app: 'its settings, releases and data' }[entry.Kind] ??
-          count(entry.Versions, 'version')}.
+        It was deleted <Time at={entry.DeleteTime} />, and comes back with {{
+          volume: 'its data',
+          app: 'its settings, releases and data',
+        }[entry.Kind] ?? count(entry.Versions, 'version')}.
         {#if entry.Kind === 'job'}If it was running, it starts again. If you have deleted its volumes, bring those back first.{/if}
       </p>
     </Action>
@@ -83,6 +85,7 @@
   {#if may(entry, 'destroy', 'purge-job', 'host-volume-delete')}
     <Action label="Erase {entry.Name}" icon={Trash2} kind="danger" small iconOnly confirm="Erase" run={() => erase(entry)}>
       <p>
+        It was deleted <Time at={entry.DeleteTime} />.
         {#if entry.Kind === 'namespace'}Everything that was deleted in it is erased too.{/if}
         {#if ['volume', 'app'].includes(entry.Kind)}All its data is destroyed.{/if}
         This cannot be undone.

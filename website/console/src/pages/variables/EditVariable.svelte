@@ -35,7 +35,7 @@
 
   async function save(): Promise<string> {
     const conflict =
-      'Nothing was saved, because the variable was changed or locked meanwhile. Copy your changes, and open it again.';
+      'Nothing was saved, because the variable was changed, locked or deleted meanwhile. Copy your changes, and open it again.';
     await checked(put(routeOf(name, { namespace, cas }), { Items: itemsOf(items) }), conflict);
     return `${name} is saved.`;
   }

@@ -6,7 +6,7 @@
   }
 
   export function itemsOf(items: Item[]): Record<string, string> {
-    const repeated = items.find((item, i) => items.findIndex((other) => other.key === item.key) < i);
+    const repeated = items.find((item, i) => items.findIndex((other) => other.key.trim() === item.key.trim()) < i);
     if (repeated) {
       throw new Error(`The key ${repeated.key} is there twice. Rename or remove one.`);
     }
@@ -19,6 +19,11 @@
   import Button from '../../ui/Button.svelte';
 
   let { items = $bindable() }: { items: Item[] } = $props();
+
+  // A text area gives all line ends as LF.
+  function write(item: Item, text: string): void {
+    item.value = item.value.includes('\r\n') ? text.replaceAll('\n', '\r\n') : text;
+  }
 </script>
 
 <div class="stack tight">
@@ -39,7 +44,7 @@
         rows={Math.min(8, item.value.split('\n').length)}
         autocomplete="off"
         spellcheck="false"
-        bind:value={item.value}></textarea>
+        bind:value={() => item.value.replaceAll('\r\n', '\n'), (text) => write(item, text)}></textarea>
       <Button
         label="Remove item {i + 1}"
         icon={X}

@@ -45,7 +45,7 @@
         min="0"
         disabled={!group}
         value={router.param('count') || group?.Count}
-        onchange={(event) => router.setParams({ group: group?.Name, count: event.currentTarget.value })}
+        onchange={(event) => router.setParams({ group: group?.Name, count: Math.round(event.currentTarget.valueAsNumber || 0) })}
       />
     </Field>
     <Field label="Add nodes">
@@ -53,7 +53,7 @@
         type="number"
         min="0"
         value={router.param('add') || 0}
-        onchange={(event) => router.setParams({ add: event.currentTarget.value, like })}
+        onchange={(event) => router.setParams({ add: Math.round(event.currentTarget.valueAsNumber || 0), like })}
       />
     </Field>
     <Field label="That are like">

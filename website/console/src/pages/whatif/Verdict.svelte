@@ -8,6 +8,8 @@
   const groups = $derived(forecast.Groups ?? []);
   const sum = (of: (group: Outcome) => number) => groups.reduce((total, group) => total + of(group), 0);
   const stranded = $derived(sum((group) => Math.max(0, group.Pending - group.Waited)));
+  const risks = $derived(forecast.Risks ?? []);
+  const isDown = $derived(risks.some(({ Down }) => Down));
   const effects = $derived(
     [
       [sum((group) => group.Move), 'would move'],
@@ -25,9 +27,14 @@
 </script>
 
 <Notice
-  tone={stranded > 0 ? 'bad' : 'good'}
-  title={stranded > 0 ? `${count(stranded, 'instance')} would have no place` : 'No instance would lose its place'}
+  tone={stranded > 0 || isDown ? 'bad' : risks.length > 0 ? 'warn' : 'good'}
+  title={stranded > 0
+    ? `${count(stranded, 'instance')} would have no place`
+    : risks.length > 0
+      ? 'This has a cost'
+      : 'No instance would lose its place'}
 >
+  {#each risks as { Text }, i (i)}<p>{sentence(Text)}.</p>{/each}
   <p>
     {#if effects.length > 0}Instances: {effects.map((effect) => effect.join(' ')).join(', ')}.{/if}
     {#if forecast.Lasts > 0}It would take about {duration(forecast.Lasts)}.{/if}

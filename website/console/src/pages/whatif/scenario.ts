@@ -26,13 +26,20 @@ export function toggle(how: Removal, node: { id: string; name: string }): void {
 export function scenario(): Scenario | undefined {
   const job = parseScoped(router.param('job'));
   const scales = job.name !== '' && router.param('count') !== '';
-  const added = Number(router.param('add'));
+  const added = Math.round(Number(router.param('add')));
   const all = {
     Lose: removed('lose').map((Node) => ({ Node })),
     Drain: removed('drain').map((Node) => ({ Node, Deadline: hour })),
     Add: added > 0 && router.param('like') ? [{ Count: added, Like: { Node: router.param('like') } }] : [],
     Scale: scales
-      ? [{ Namespace: job.namespace, JobID: job.name, Group: router.param('group'), Count: Number(router.param('count')) }]
+      ? [
+          {
+            Namespace: job.namespace,
+            JobID: job.name,
+            Group: router.param('group'),
+            Count: Math.round(Number(router.param('count'))),
+          },
+        ]
       : [],
   };
   return Object.values(all).some((list) => list.length > 0) ? all : undefined;

@@ -57,7 +57,8 @@
         {#if changed}
           <PlanOf job={changed} />
           <p class="muted small">
-            If you keep the job in a file, make the same change there, or its next run will undo this one.
+            The new version has no file, so Edit will show it as the API has it. If you keep the job in a file, make the change
+            there instead, or its next run will undo this one.
           </p>
         {/if}
         {#if Rest?.some((step) => step.Do === 'ready')}

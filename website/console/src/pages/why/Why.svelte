@@ -75,6 +75,9 @@
       {/if}
       {#if group.Chosen?.length}
         <Card title="Where {group.Name} runs" flush>
+          {#snippet actions()}
+            {#if (group.Chosen?.length ?? 0) < group.Live}<span class="small muted">A sample of the {group.Live}</span>{/if}
+          {/snippet}
           <Table
             label="Placed instances of {group.Name}"
             rows={group.Chosen}

@@ -1,17 +1,28 @@
-package db
+// Package dbscripts has the shell commands that open and dump a database in its own container.
+//
+// Example:
+//
+//	s := dbscripts.Engines["postgres"]
+//	argv := s.Command("app", "app", s.Dump)
+package dbscripts
 
 import "github.com/steppe-project/steppe/internal/postgres"
 
-// scripts are the shell commands for one engine. They find the password in the container's environment, and end at the first error.
-type scripts struct {
+// Scripts are the shell commands for one engine. They find the password in the container's environment, and end at the first error.
+type Scripts struct {
 	// login precedes each of the others.
 	login string
-	// shell and adminShell pass their arguments on to the client.
-	shell, adminShell string
-	// dump and dumpAll write to standard output. dump names on standard error what only dumpAll has. If $1 is true, they may round.
-	dump, dumpAll string
-	// exportsAll is set if an export takes dumpAll.
-	exportsAll bool
+	// Shell and AdminShell pass their arguments on to the client.
+	Shell, AdminShell string
+	// Dump and DumpAll write to standard output. Dump names on standard error what only DumpAll has. If $1 is true, they may round.
+	Dump, DumpAll string
+	// ExportsAll is set if an export takes DumpAll.
+	ExportsAll bool
+}
+
+// Command returns the command that runs one of the scripts. user and database are those of the apps.
+func (s Scripts) Command(user, database, script string, args ...string) []string {
+	return append([]string{"/bin/sh", "-c", prelude + s.login + "\n" + script, "sh", user, database}, args...)
 }
 
 // prelude takes the apps' login from the arguments.
@@ -21,19 +32,20 @@ shift 2
 lacks() { [ -z "$2" ] || echo "The dump lacks $1: $2. steppe db dump -all includes them." >&2; }
 `
 
-var engines = map[string]scripts{
+// Engines has the scripts by the name of their engine.
+var Engines = map[string]Scripts{
 	"postgres": {
 		login: `export PGUSER=postgres PGDATABASE=postgres PGPASSWORD="$POSTGRES_PASSWORD"` + "\n" + postgres.ExportSettings() + postgres.FindHost,
-		shell: `unset PGOPTIONS PGCLIENTENCODING
+		Shell: `unset PGOPTIONS PGCLIENTENCODING
 [ "$user" = postgres ] || PGHOST=127.0.0.1 PGUSER=$user PGPASSWORD=$APP_PASSWORD
 PGDATABASE=$database exec psql "$@"`,
 		// It has the database's defaults, unless those would keep it from mending them.
-		adminShell: `export PGDATABASE="$database"
+		AdminShell: `export PGDATABASE="$database"
 if (unset PGOPTIONS && psql -Xw -c 'SELECT pg_sleep(0.01)') >/dev/null 2>&1; then unset PGOPTIONS; fi
 unset PGCLIENTENCODING
 exec psql "$@"`,
 		// A database that a restore has set aside, or still loads, admits no connections.
-		dump: `export PGDATABASE="$database"
+		Dump: `export PGDATABASE="$database"
 list() { psql -XAt -c "SELECT string_agg($1, ', ' ORDER BY $1) FROM $2"; }
 databases=$(list datname "pg_database WHERE datallowconn AND datconnlimit <> 0 AND datname NOT IN (current_database(), 'postgres', 'template1')")
 if [ "$database" != postgres ] && [ -n "$(PGDATABASE=postgres list relname pg_stat_user_tables)" ]; then
@@ -42,7 +54,7 @@ fi
 lacks "these databases" "$databases"
 lacks "the passwords, attributes and memberships of these roles" "$(list rolname "pg_roles WHERE rolname !~ '^pg_' AND rolname NOT IN ('postgres', '$user')")"
 ` + postgres.DumpEncoding + `exec pg_dump --format=custom`,
-		dumpAll: postgres.DumpEncoding + `exec pg_dumpall --exclude-database='steppe_load_*'`, exportsAll: true,
+		DumpAll: postgres.DumpEncoding + `exec pg_dumpall --exclude-database='steppe_load_*'`, ExportsAll: true,
 	},
 	"mariadb": {
 		login: `export MYSQL_PWD="$MARIADB_PASSWORD"
@@ -59,10 +71,10 @@ review() {
   [ -z "$found" ] || echo "Warning: these tables have no transactions, so the dump may have them from different moments: $found. The engine InnoDB has." >&2
 }
 ` + checkFloats,
-		shell:      `exec mariadb -h 127.0.0.1 -u "$user" --database "$database" "$@"`,
-		adminShell: `MYSQL_PWD=$MARIADB_ROOT_PASSWORD exec mariadb -u root --database "$database" "$@"`,
+		Shell:      `exec mariadb -h 127.0.0.1 -u "$user" --database "$database" "$@"`,
+		AdminShell: `MYSQL_PWD=$MARIADB_ROOT_PASSWORD exec mariadb -u root --database "$database" "$@"`,
 		// Without --databases the dump can be loaded under any name, but lacks the database's own character set.
-		dump: `lacks "these databases" "$(root "SELECT IFNULL(GROUP_CONCAT(schema_name SEPARATOR ', '), '') FROM $others")"
+		Dump: `lacks "these databases" "$(root "SELECT IFNULL(GROUP_CONCAT(schema_name SEPARATOR ', '), '') FROM $others")"
 lacks "these accounts and their rights" "$(root "SELECT IFNULL(GROUP_CONCAT(DISTINCT user SEPARATOR ', '), '') FROM mysql.global_priv
   WHERE user NOT IN ('', '$user', 'root', 'mysql', 'mariadb.sys', 'healthcheck', 'PUBLIC')")"
 review "= '$database'"
@@ -71,7 +83,7 @@ root "SELECT CONCAT('/*!40100 ALTER DATABASE CHARACTER SET ', default_character_
   FROM information_schema.schemata WHERE schema_name = '$database'"
 save --routines --events "$database"`,
 		// Rights on tables need the tables, and what an account has defined needs the account.
-		dumpAll: `names=$(root "SELECT schema_name FROM $others")
+		DumpAll: `names=$(root "SELECT schema_name FROM $others")
 review "NOT IN ($system)"
 floats "NOT IN ($system)" "$1"
 accounts=$(save --system=users --insert-ignore --skip-comments)
@@ -82,7 +94,7 @@ IFS='
 save --routines --events --system=users --insert-ignore --databases -- "$database" $names`,
 	},
 	"valkey": {
-		shell: `exec valkey-cli "$@"`, adminShell: `exec valkey-cli "$@"`, dump: dumpValkey, dumpAll: dumpValkey,
+		Shell: `exec valkey-cli "$@"`, AdminShell: `exec valkey-cli "$@"`, Dump: dumpValkey, DumpAll: dumpValkey,
 	},
 }
 
