@@ -52,7 +52,8 @@ type NetworkRequest struct {
 	// Search lists domains within the namespace. A lookup of NAME from inside the network returns the service
 	// NAME.DOMAIN of the first domain that has one, and otherwise the service NAME.
 	Search []string
-	// Networks are those on which the caller looks up bare names. If it is empty, they are Search and SharedNetwork.
+	// Networks are those on which the caller looks up bare names. If it is empty, they are Search and SharedNetwork. With UsedService
+	// before it, an entry is the name of a service that the caller finds on whatever network.
 	Networks []string
 	// Pod is set for a Kubernetes pod, for which a service's name always wins over a public domain.
 	Pod bool
@@ -121,3 +122,6 @@ type NetworkStatus struct {
 	// Direct says that the network publishes no ports, because other machines reach Address itself.
 	Direct bool
 }
+
+// UsedService is for NetworkRequest.Networks.
+const UsedService = "uses/"

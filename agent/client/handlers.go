@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/stats"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 )
@@ -226,6 +227,9 @@ func (c *Client) allocRestart(ctx context.Context, req *msg.AllocRestartRequest)
 	r, err := c.allocs.Get(req.AllocID)
 	if err != nil {
 		return nil, err
+	}
+	if a := r.Assigned(); req.Direct && a.Job.Group(a.Alloc.TaskGroup).ReplicatesItself() {
+		return nil, model.Errorf(model.CodeConflict, "%s", errtext.OnlyServersKnow)
 	}
 	return &msg.WriteMeta{}, r.Restart(ctx, req.TaskName, req.AllTasks)
 }

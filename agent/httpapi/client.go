@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -302,9 +303,11 @@ func (s *Server) allocRestart(q *request) (any, error) {
 	if body.TaskName != "" && body.AllTasks {
 		return nil, bad("TaskName and AllTasks exclude each other")
 	}
-	_, err = msg.ClientAllocRestart.Call(q.r.Context(), q.callerFor(id), &msg.AllocRestartRequest{
-		WriteOptions: q.writeOptions(), AllocID: id, TaskName: body.TaskName, AllTasks: body.AllTasks,
-	})
+	r := &msg.AllocRestartRequest{WriteOptions: q.writeOptions(), AllocID: id, TaskName: body.TaskName, AllTasks: body.AllTasks, Direct: true}
+	if _, err = msg.ClientAllocRestart.Call(q.r.Context(), q.callerFor(id), r); errtext.OnlyServersKnow.In(err) {
+		r.WriteOptions = q.writeOptions()
+		_, err = msg.ClientAllocRestart.Call(q.r.Context(), q.servers(), r)
+	}
 	return struct{}{}, err
 }
 

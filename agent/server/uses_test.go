@@ -79,6 +79,12 @@ func TestUsesAServiceOfAnotherTeam(t *testing.T) {
 			t.Errorf("after a change, the key is %q", got)
 		}
 		m.says(2, "steppe whatif -lose m1", "shop")
+		m.exits(1, "steppe set -namespace platform search -offer typo")
+		m.exits(1, "steppe set -namespace platform search -offer-variable KYE")
+		m.exits(0, "steppe set -namespace platform search -remove-offer KEY")
+		if got := m.given("shop")["SEARCH_KEY"]; got != "" {
+			t.Errorf("it still has the key %q", got)
+		}
 
 		m.exits(0, "steppe export all")
 		m.exits(0, "steppe plan all")
@@ -145,5 +151,45 @@ app "web" {
 		}
 		m.exits(0, "steppe set web -remove-uses api")
 		m.says(1, "steppe plan all", "uses")
+	})
+}
+
+func TestAWithdrawnOfferStaysSo(t *testing.T) {
+	withCommands(t, func(t *testing.T) {
+		m := emptyCluster(t, 1, 8000)
+		isClosedAfter := func(line string) {
+			t.Helper()
+			m.exits(-1, line)
+			if o := m.state().Job(model.DefaultNamespace, "search").TaskGroups[0].Offer("search"); o != nil && len(o.Namespaces) > 0 {
+				t.Errorf("after %s, it is offered to %v", line, o.Namespaces)
+			}
+		}
+		m.succeed("steppe namespace apply crew")
+		m.runLinked(0, "default", "search", "meta { code = 1 }\noffer \"search\" { namespaces = [\"crew\"] }")
+		m.exits(0, "steppe env set search A=1")
+		m.exits(1, "steppe namespace delete crew")
+		m.runLinked(0, "default", "search", "")
+		m.exits(0, "steppe env set search A=2")
+		isClosedAfter("steppe rollback -yes search")
+		isClosedAfter("steppe job revert search 0")
+		if m.state().Job(model.DefaultNamespace, "search").TaskGroups[0].Meta["code"] != "1" {
+			t.Error("the revert was not made")
+		}
+		m.exits(0, "steppe set search -offer crew")
+		offering := m.state().Job(model.DefaultNamespace, "search").Version
+		m.exits(0, "steppe set search -remove-offer crew")
+		isClosedAfter(fmt.Sprint("steppe job revert search ", offering))
+		isClosedAfter("steppe job run search.hcl")
+		m.exits(0, "steppe namespace delete crew")
+	})
+}
+
+func TestAPlanRefusesWhatARunWould(t *testing.T) {
+	withCommands(t, func(t *testing.T) {
+		m := emptyCluster(t, 1, 8000)
+		for _, blocks := range []string{`offer "other" {}`, "uses \"a\" { variable = \"X\" }\nuses \"b\" { variable = \"X\" }"} {
+			m.runLinked(1, "default", "web", blocks)
+			m.exits(255, "steppe job plan web.hcl")
+		}
 	})
 }

@@ -126,7 +126,7 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 	fs.Var((*base.Strings)(&s.change.RemoveUses), "remove-uses", "Stop using this `service` or database. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.AddOffers), "offer", "Let this `namespace` use the app's service. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.OfferVariables), "offer-variable", "Give the app's variable of this `name` to all that use it. May be repeated.")
-	fs.Var((*base.Strings)(&s.change.RemoveOffers), "remove-offer", "Close the service to this `namespace` again. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.RemoveOffers), "remove-offer", "Take the namespace or variable of this `name` out of the offer. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.Unset), "unset",
 		"Go back to the file's value of a `setting`: image, memory, cpu, cpu-limit, count, autoscale, release, start, build, output, builder, "+
 			"health, port, stop-timeout or disposable. May be repeated.")

@@ -47,6 +47,7 @@ const (
 	// Tagged jobs have tags for Traefik or Fabio.
 	Tagged     Trait = "tagged"
 	VolumeUser Trait = "volume user"
+	Offerer    Trait = "offerer"
 )
 
 func compareLinks(a, b *jobLink) int {
@@ -81,6 +82,7 @@ func linksOf(job *model.Job) (all []jobLink) {
 		volumes := seq.Map(g.VolumeRequests(), func(r *model.VolumeRequest) string { return withoutIndex(r.Source) })
 		add(linkVolume, volumes...)
 		addTrait(VolumeUser, len(volumes) > 0)
+		addTrait(Offerer, len(g.Offers) > 0)
 		addTrait(Scalable, g.Scaling != nil)
 		for t, s := range g.EachService {
 			name, final := job.ServiceName(g, t, s)

@@ -26,6 +26,7 @@ const (
 	Token            Phrase = "ACL token"
 	NoRegion         Phrase = "No path to region"
 	OfAnotherSet     Phrase = "apply it together with the file that has that set block"
+	OnlyServersKnow  Phrase = "only a server can tell whether the other members can spare it"
 	NoRoomForCopy    Phrase = "there is no room for a local copy"
 	PortClosed       Phrase = "nothing listens on 0.0.0.0" // in the output of a service's check
 )

@@ -208,7 +208,7 @@ type Change struct {
 	Disposable []string `json:",omitempty" msg:",omitempty"`
 	// AddUses and RemoveUses name databases and services, those of another namespace as NAMESPACE/NAME.
 	AddUses, RemoveUses []string `json:",omitempty" msg:",omitempty"`
-	// AddOffers and RemoveOffers are the namespaces that may use the service, and OfferVariables the secrets that its users get.
+	// AddOffers are namespaces that may use the service, and OfferVariables the secrets that its users get. RemoveOffers takes either back.
 	AddOffers, RemoveOffers, OfferVariables []string `json:",omitempty" msg:",omitempty"`
 	// Unset lists names as in Service.Set, whose values return to those of the file.
 	Unset []string

@@ -12,9 +12,9 @@ import (
 )
 
 // WithLogins returns an earlier version of a job that asks for the present one's logins, and for the passwords that were set by
-// command. One that lacks any of them comes back as in a rollback. It fails if the earlier version has no place for a login.
+// command. One that lacks any of them, or has a withdrawn offer, comes back as in a rollback. It fails if that has no place for a login.
 func WithLogins(earlier, now *model.Job) (*model.Job, error) {
-	if LostLogin(earlier, now) == "" {
+	if LostLogin(earlier, now) == "" && !ReopensOffer(earlier, now) {
 		return earlier, nil
 	}
 	job := RolledBack(earlier, now)

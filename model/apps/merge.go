@@ -178,7 +178,7 @@ func WithAttachments(earlier, now *model.Job) *model.Job {
 }
 
 // RolledBack returns an earlier version of a job with the counts, autoscaling, domains, shared volumes, databases and sourced
-// variables of the present one.
+// variables of the present one. It offers nothing that this has withdrawn.
 func RolledBack(earlier, now *model.Job) *model.Job {
 	job := WithAttachments(earlier, now).Copy()
 	for _, s := range seq.Select(job.Settings, survivesRollback) {
@@ -201,6 +201,11 @@ func RolledBack(earlier, now *model.Job) *model.Job {
 			target.Count, target.Scaling = g.Count, g.Scaling
 			Unit{job, target, MainTask(target)}.matchHosts(Unit{now, g, MainTask(g)})
 			hideLoginPorts(target, g)
+		}
+	}
+	for _, g := range job.TaskGroups {
+		for i, o := range g.Offers {
+			g.Offers[i] = narrowed(o, now)
 		}
 	}
 	Finish(job)

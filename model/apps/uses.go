@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
@@ -64,4 +65,26 @@ func withBlock[T any](list []*T, old *T, value string) []*T {
 		return list
 	}
 	return append(list, block)
+}
+
+// ReopensOffer reports whether an earlier version of a job offers something that the present one does not.
+func ReopensOffer(earlier, now *model.Job) bool {
+	return slices.ContainsFunc(earlier.TaskGroups, func(g *model.TaskGroup) bool {
+		return slices.ContainsFunc(g.Offers, func(o *model.Offer) bool {
+			kept := narrowed(o, now)
+			return len(kept.Namespaces)+len(kept.Variables) < len(o.Namespaces)+len(o.Variables)
+		})
+	})
+}
+
+// narrowed returns what a job still has of an offer.
+func narrowed(o *model.Offer, now *model.Job) *model.Offer {
+	present := &model.Offer{}
+	for _, g := range now.TaskGroups {
+		present = cmp.Or(g.Offer(o.Name), present)
+	}
+	common := func(a, b []string) []string {
+		return seq.Select(a, func(name string) bool { return slices.Contains(b, name) })
+	}
+	return &model.Offer{Name: o.Name, Namespaces: common(o.Namespaces, present.Namespaces), Variables: common(o.Variables, present.Variables)}
 }

@@ -27,6 +27,8 @@ type Risk struct {
 	Harm           Harm
 	// Down is set if it stays down until somebody acts.
 	Down bool
+	// Perhaps is set with it if that depends on which of several instances are placed first.
+	Perhaps bool `json:",omitempty"`
 	// Volumes lose their writes since CopiedAt, or everything if that is 0.
 	Volumes  []string `json:",omitempty"`
 	CopiedAt int64    `json:",omitempty"`

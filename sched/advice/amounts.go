@@ -47,7 +47,8 @@ func (s *search) dimensions() []*dimension {
 			if t.Resources == nil {
 				continue
 			}
-			if have, least := d.of(t.Resources); have > 0 {
+			isMeasured := d.name == place.DimMemory && t.Unsized() // a lower reservation would not make it use less
+			if have, least := d.of(t.Resources); have > 0 && !isMeasured {
 				dim.have += have
 				dim.parts = append(dim.parts, part{t.Name, have, min(have, least)})
 			}

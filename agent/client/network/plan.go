@@ -7,8 +7,10 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/reach"
 	"github.com/steppe-project/steppe/plugins"
@@ -73,6 +75,9 @@ func Plan(a attach.Alloc, contained func(driver string) bool) ([]*Net, error) {
 	for _, n := range nets {
 		n.Request.Forwarders = forwarders(a, n)
 		n.Request.Search, n.Request.Networks, n.Request.Pod = reach.Search(a.Job), reach.Networks(a.Job), a.Alloc.Pod != nil
+		for _, use := range seq.Select(a.Group.Uses, func(u *model.Use) bool { return cmp.Or(u.Namespace, a.Job.Namespace) == a.Job.Namespace }) {
+			n.Request.Networks = append(n.Request.Networks, plugins.UsedService+strings.ToLower(use.Name))
+		}
 	}
 	if len(nets) > 0 {
 		planServices(a, nets)

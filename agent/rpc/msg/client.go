@@ -53,6 +53,8 @@ type FileFrame struct {
 // AllocRestartRequest restarts one task, or all of an allocation.
 type AllocRestartRequest struct {
 	WriteOptions
+	// Direct is set if no server has seen the request.
+	Direct   bool `msg:",omitempty"`
 	AllocID  string
 	TaskName string
 	AllTasks bool // also restart tasks that have ended

@@ -42,6 +42,11 @@ func checkLinks(snap *state.Snapshot, job, now *model.Job) error {
 				return err
 			}
 		}
+		for _, o := range g.Offers {
+			if i := slices.IndexFunc(o.Namespaces, func(name string) bool { return snap.Namespace(name) == nil }); i >= 0 {
+				return model.Errorf(model.CodeInvalid, "offer %q: there is no namespace %s: create that first", o.Name, o.Namespaces[i])
+			}
+		}
 		for _, u := range g.Uses {
 			if u.Parts && snap.DatabaseOf(job.Namespace, u) == nil {
 				return model.Errorf(model.CodeInvalid, "uses %q: parts is for a database, and the namespace %s has none of this name", u.Name, job.Namespace)
@@ -69,4 +74,18 @@ func dependentsOf(ctx context.Context, snap *state.Snapshot, job *model.Job) []s
 	}
 	return []string{fmt.Sprintf("other jobs depend on %q, and go on without it; what of them is started anew waits for it: %s",
 		job.ID, strings.Join(list, ", "))}
+}
+
+// checkNotOffered keeps a namespace to which another one offers a service, because a later one of its name would get that.
+func checkNotOffered(snap *state.Snapshot, namespace string) error {
+	for job := range snap.JobsWith(state.Offerer, "") {
+		for _, g := range job.TaskGroups {
+			o := seq.Find(slices.Values(g.Offers), func(o *model.Offer) bool { return slices.Contains(o.Namespaces, namespace) })
+			if o != nil && job.Namespace != namespace {
+				return model.Errorf(model.CodeConflict, "job %q in %s offers its service %s to namespace %q, and would to a new one of that name: "+
+					"first take it out of the offer block, or run steppe set -namespace %[2]s %[1]s -remove-offer %[4]s", job.ID, job.Namespace, o.Name, namespace)
+			}
+		}
+	}
+	return nil
 }

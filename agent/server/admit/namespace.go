@@ -30,6 +30,9 @@ func (h *Handlers) namespaceDelete(ctx context.Context, r *msg.NameRequest) (*ms
 				"namespace %q has forks, which no undo would bring back: delete them first (steppe fork delete -namespace %[1]s %s %s)", r.Name, f.App, f.Name)
 		}
 	}
+	if err := checkNotOffered(h.cfg.Store.Snapshot(), r.Name); err != nil {
+		return nil, err
+	}
 	out, err := h.write(ctx, r.RequestID, &fsm.DeleteNamespace{Name: r.Name, Forever: r.Forever})
 	if model.CodeOf(err) != model.CodeConflict {
 		return out, err

@@ -63,6 +63,9 @@ func checkRevert(snap *state.Snapshot, c *fsm.RevertJob, now, target *model.Job,
 	if host := apps.LostLogin(target, now); err == nil && host != "" {
 		return []string{fmt.Sprintf("version %d lacks the login of %s, so the job keeps its present hosts, logins and counts", target.Version, host)}, nil
 	}
+	if err == nil && apps.ReopensOffer(target, now) {
+		return []string{fmt.Sprintf("what version %d has offered beyond the present one stays withdrawn, and the job keeps its counts", target.Version)}, nil
+	}
 	lost := seq.Select(now.Settings, func(s *model.Setting) bool {
 		same := func(other *model.Setting) bool {
 			return other.Kind == s.Kind && other.Name == s.Name && other.Database == s.Database

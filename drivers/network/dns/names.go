@@ -157,7 +157,7 @@ type lookup struct {
 
 // sees reports whether the client may find a service, which may be nil, by a plain name.
 func (l lookup) sees(s *plugins.Service) bool {
-	return s == nil || len(s.Networks) == 0 || s.Namespace != l.asker ||
+	return s == nil || len(s.Networks) == 0 || s.Namespace != l.asker || slices.Contains(l.networks, plugins.UsedService+s.Name) ||
 		slices.ContainsFunc(s.Networks, func(network string) bool { return slices.Contains(l.networks, network) })
 }
 

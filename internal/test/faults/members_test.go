@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/internal/test/tier"
 	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -204,6 +205,12 @@ func TestMembersKeepEveryWrite(t *testing.T) {
 	lost := p.nodes[3]
 	lost.PowerOff()
 	p.eventually("node", "lost", "-dry-run", lost.Name)
+	for _, a := range must(p.nodes[0].Allocs("etcd")) {
+		if a.ClientStatus == model.ClientRunning && a.NodeName != lost.Name {
+			p.prints(false, "alloc restart "+a.ID, "fewer than 2 of the 3 members")
+			p.prints(false, "alloc stop "+a.ID, "fewer than 2 of the 3 members")
+		}
+	}
 	p.prints(true, "node lost -yes "+lost.Name, `etcd-data\[\d\] was made anew`)
 	areWhole("the loss of a disk")
 }

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -105,6 +107,16 @@ func TestAChainStartsInOrderAfterAPowerCut(t *testing.T) {
 	}
 	p.prints(false, "explain -namespace front other default/api:8080", `uses "api"`)
 	p.prints(false, "whatif -lose m3", "front/web is down until you act, because it needs service api")
+
+	t.Log("a Compose project finds the service of another that it uses")
+	for _, name := range []string{"one", "two"} {
+		const project = "name: %[1]s\nservices: {%[1]s: {image: %[2]q, init: true, entrypoint: [sleep, '9999'], expose: [80], tmpfs: [/var/lib/postgresql/data]}}"
+		file := filepath.Join(p.dir, name+".yaml")
+		p.must(os.WriteFile(file, fmt.Appendf(nil, project, name, image), 0o600))
+		p.cli("apply", file)
+	}
+	p.cli("set", "one", "-uses", "two")
+	p.cli("exec", "one", "bash", "-c", "getent hosts $TWO_HOST")
 
 	cut := time.Now()
 	p.PowerFails()

@@ -128,7 +128,7 @@ func (d *draft) applyChange(ctx context.Context, c *apps.Change) error {
 		func() error { return checkDatabaseChange(units[0], c) },
 		func() error { return d.unset(units, c.Unset) },
 		func() error { return d.env(ctx, units, c) },
-		func() error { return d.changeLinks(units, c) },
+		func() error { return d.changeLinks(ctx, units, c) },
 		func() error { return d.size(units[0], c) },
 		func() error { return d.code(ctx, units, c) },
 		func() error { return d.domains(ctx, units[0], c) },

@@ -134,33 +134,37 @@ func virtualPort(p links.End, service string) string {
 	return ""
 }
 
-// addOffered adds the values that a provider offers. It can offer only what its own tasks get: a variable of theirs, or an item of
-// its job's variable.
+// addOffered adds the values that a provider offers.
 func (d *draft) addOffered(ctx context.Context, p links.End, service string, given map[string]string) error {
-	offer := p.Group.Offer(service)
-	if offer == nil {
-		return nil
-	}
-	u := apps.Unit{Job: p.Job, Group: p.Group, Task: apps.MainTask(p.Group)}
-	for _, name := range offer.Variables {
-		path := acl.JobVariables + "/" + p.Job.ID
-		if s := u.Setting(apps.KindEnv, name); s != nil && s.Secret {
-			path = u.SecretsPath(s.Database != "")
-		} else if _, isPlain := u.Task.Env[name]; isPlain {
-			given[name] = u.Variable(name).Value
-			continue
-		}
-		sealed := d.snap.Variable(p.Job.Namespace, path)
-		if sealed == nil {
-			continue
-		}
-		v, err := d.Secrets.Open(ctx, sealed)
+	for _, name := range cmp.Or(p.Group.Offer(service), &model.Offer{}).Variables {
+		value, has, err := d.offered(ctx, p, name)
 		if err != nil {
 			return err
 		}
-		if value, has := v.Items[name]; has {
+		if has {
 			given[name] = value
 		}
 	}
 	return nil
+}
+
+// offered returns a value that a provider can offer, which is only what its own tasks get: a variable of theirs, or an item of its
+// job's variable.
+func (d *draft) offered(ctx context.Context, p links.End, name string) (value string, has bool, err error) {
+	u, path := apps.Unit{Job: p.Job, Group: p.Group, Task: apps.MainTask(p.Group)}, acl.JobVariables+"/"+p.Job.ID
+	if s := u.Setting(apps.KindEnv, name); s != nil && s.Secret {
+		path = u.SecretsPath(s.Database != "")
+	} else if _, isPlain := u.Task.Env[name]; isPlain {
+		return u.Variable(name).Value, true, nil
+	}
+	sealed := d.snap.Variable(p.Job.Namespace, path)
+	if sealed == nil {
+		return "", false, nil
+	}
+	v, err := d.Secrets.Open(ctx, sealed)
+	if err != nil {
+		return "", false, err
+	}
+	value, has = v.Items[name]
+	return value, has, nil
 }

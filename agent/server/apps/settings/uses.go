@@ -120,7 +120,7 @@ func errOneVariable(first, second, variable string) error {
 }
 
 // changeLinks makes the links and offers of a command. The first of the services is the main one.
-func (d *draft) changeLinks(units []apps.Unit, c *apps.Change) error {
+func (d *draft) changeLinks(ctx context.Context, units []apps.Unit, c *apps.Change) error {
 	for _, name := range c.RemoveUses {
 		if err := d.removeUse(units, parseUse(name)); err != nil {
 			return err
@@ -141,7 +141,7 @@ func (d *draft) changeLinks(units []apps.Unit, c *apps.Change) error {
 	if !changesOffer(c) {
 		return nil
 	}
-	return d.changeOffer(units[0], c)
+	return d.changeOffer(ctx, units[0], c)
 }
 
 func changesOffer(c *apps.Change) bool {
@@ -158,7 +158,11 @@ func parseUse(text string) *model.Use {
 
 // checkProvided refuses a link to nothing. Files may have one, because their provider may come with them, but a command's is a typo.
 func (d *draft) checkProvided(u apps.Unit, use *model.Use) error {
-	if l := links.OfUse(u.Job, u.Group, use); len(l.Providers(d.snap)) == 0 {
+	l := links.OfUse(u.Job, u.Group, use)
+	if slices.Contains(l.GroupsIn(u.Job), u.Group) {
+		return invalid("%s is its own service", use.Name)
+	}
+	if len(l.Providers(d.snap)) == 0 {
 		return model.Errorf(model.CodeNotFound, "%s cannot use %s: %s. See steppe service list", u.Name(), l.Text(u.Job), l.WhyAbsent())
 	}
 	return nil
@@ -189,21 +193,28 @@ func (d *draft) removeUse(units []apps.Unit, use *model.Use) error {
 }
 
 // changeOffer edits the offer of the service that has its job's name, or else of its first.
-func (d *draft) changeOffer(u apps.Unit, c *apps.Change) error {
+func (d *draft) changeOffer(ctx context.Context, u apps.Unit, c *apps.Change) error {
 	names := seq.Select(u.Job.ServiceNames(), func(name string) bool { return len(u.Job.ServicesNamed(u.Group, name)) > 0 })
 	if len(names) == 0 || d.role != "" {
 		return conflict("%s has no service that it could offer: first give it a port, and release it", u.Name())
 	}
 	name := names[max(0, slices.Index(names, u.Job.ID))]
 	offer := *cmp.Or(u.Group.Offer(name), &model.Offer{Name: name})
-	for _, namespace := range c.RemoveOffers {
-		if !slices.Contains(offer.Namespaces, namespace) {
-			return model.Errorf(model.CodeNotFound, "%s is not offered to %.70q", name, namespace)
+	for _, removed := range c.RemoveOffers {
+		if !slices.Contains(slices.Concat(offer.Namespaces, offer.Variables), removed) {
+			return model.Errorf(model.CodeNotFound, "the offer of %s has no namespace or variable %.70q", name, removed)
 		}
 	}
-	kept := seq.Select(offer.Namespaces, func(namespace string) bool { return !slices.Contains(c.RemoveOffers, namespace) })
-	offer.Namespaces = slices.Compact(slices.Sorted(slices.Values(append(kept, c.AddOffers...))))
-	offer.Variables = slices.Compact(slices.Sorted(slices.Values(slices.Concat(offer.Variables, c.OfferVariables))))
+	for _, variable := range c.OfferVariables {
+		if _, has, err := d.offered(ctx, links.End{Job: u.Job, Group: u.Group}, variable); !has {
+			return cmp.Or(err, invalid("%s has no variable %.70q: see steppe env list %s", u.Name(), variable, u.Job.ID))
+		}
+	}
+	changed := func(had, added []string) []string {
+		kept := seq.Select(had, func(name string) bool { return !slices.Contains(c.RemoveOffers, name) })
+		return slices.Compact(slices.Sorted(slices.Values(append(kept, added...))))
+	}
+	offer.Namespaces, offer.Variables = changed(offer.Namespaces, c.AddOffers), changed(offer.Variables, c.OfferVariables)
 	u.SetOffer(&offer)
 	d.because("%s offered to %s", name, cmp.Or(strings.Join(offer.Namespaces, ", "), "its own namespace"))
 	return fsm.RequireNewest(d.snap)

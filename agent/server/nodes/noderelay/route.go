@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
+	"github.com/steppe-project/steppe/model/verdict"
 )
 
 // Config is what Routes need. All fields are required.
@@ -53,8 +54,7 @@ func (t *Routes) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientAllocStats, call(t, msg.ClientAllocStats, fileNode))
 	rpc.Handle(srv, msg.ClientAllocUsage, call(t, msg.ClientAllocUsage,
 		func(r *msg.AllocUsageRequest) (string, string) { return r.AllocID, "" }))
-	rpc.Handle(srv, msg.ClientAllocRestart, call(t, msg.ClientAllocRestart,
-		func(r *msg.AllocRestartRequest) (string, string) { return r.AllocID, "" }))
+	rpc.Handle(srv, msg.ClientAllocRestart, t.restart)
 	rpc.Handle(srv, msg.ClientAllocSignal, call(t, msg.ClientAllocSignal,
 		func(r *msg.AllocSignalRequest) (string, string) { return r.AllocID, "" }))
 	rpc.Handle(srv, msg.ClientStats, call(t, msg.ClientStats, namedNode))
@@ -150,6 +150,18 @@ func call[Req, Resp any](t *Routes, m rpc.Method[Req, Resp], of func(*Req) (allo
 		}
 		return m.Call(ctx, node, r)
 	}
+}
+
+// restart refuses to take the majority of a group that replicates itself.
+func (t *Routes) restart(ctx context.Context, r *msg.AllocRestartRequest) (*msg.WriteMeta, error) {
+	snap := t.cfg.Store.Snapshot()
+	if a := snap.Alloc(r.AllocID); a != nil {
+		if f := verdict.Indispensable(snap, a, time.Now()); f.Code != "" {
+			return nil, model.Errorf(model.CodeConflict, "it is not restarted, because %s: first bring the others back; %s", f.Cause, f.Cure)
+		}
+	}
+	r.Direct = false
+	return call(t, msg.ClientAllocRestart, func(r *msg.AllocRestartRequest) (string, string) { return r.AllocID, "" })(ctx, r)
 }
 
 // routeOf returns a caller for the node that a request is about.

@@ -33,6 +33,8 @@ type assessment struct {
 	judged map[model.GroupKey]bool
 	down   []links.End
 	harm   map[model.GroupKey]loss.Harm
+	// doubtful has those that are down only if others get their room.
+	doubtful []links.End
 }
 
 // assess is the one forecast. A group with instances on the machines counts as down unless it is shown to keep or regain enough of
@@ -50,7 +52,12 @@ func (c *cluster) assess(lost []string, option string, t *trial) []loss.Risk {
 			}
 		}
 	}
-	m.assessUsers()
+	m.assessUsers(0, false)
+	certain := len(m.down)
+	for _, end := range m.doubtful {
+		m.markDown(end, loss.NoRoom)
+	}
+	m.assessUsers(certain, true)
 	return m.risks
 }
 
@@ -123,6 +130,8 @@ func (m *assessment) assessGroup(end links.End, g group) {
 		r.Cure = "give its group a disconnect block with stop_on_client_after"
 	case g.image != "":
 		r.Harm, why = loss.NoImage, g.image
+	case g.contested && r.Down:
+		r.Harm, r.Perhaps, r.Cure, why = loss.NoRoom, true, m.cureForRoom(), "the other nodes may not have room for all instances, and others may get it first"
 	case g.after >= min(g.before, verdict.Wanted(job, end.Group)):
 		return
 	case job.OnEveryNode():
@@ -131,16 +140,32 @@ func (m *assessment) assessGroup(end links.End, g group) {
 		r.Harm, r.Down, why = loss.NoVolume, g.after < enough, "its volume stays on that machine"
 	default:
 		r.Harm, r.Down, why = loss.NoRoom, g.after < enough, "no other node has room for its instances in time"
-		if m.option != "" {
-			r.Cure = "see steppe whatif " + m.option
-		}
+		r.Cure = m.cureForRoom()
 	}
 	if !r.Down {
 		m.add(job.Namespace, m.appsOf(job), r, fmt.Sprintf("runs with fewer instances of %s, because %s", g.Group, why))
 		return
 	}
-	m.add(job.Namespace, m.appsOf(job), r, "is down until you act, because "+why)
-	m.markDown(end, r.Harm)
+	m.add(job.Namespace, m.appsOf(job), r, isDown(r)+", because "+why)
+	if r.Perhaps {
+		m.doubtful = append(m.doubtful, end)
+	} else {
+		m.markDown(end, r.Harm)
+	}
+}
+
+func isDown(r loss.Risk) string {
+	if r.Perhaps {
+		return "may be down until you act"
+	}
+	return "is down until you act"
+}
+
+func (m *assessment) cureForRoom() string {
+	if m.option == "" {
+		return ""
+	}
+	return "see steppe whatif " + m.option
 }
 
 func (m *assessment) markDown(end links.End, harm loss.Harm) {
@@ -150,25 +175,25 @@ func (m *assessment) markDown(end links.End, harm loss.Harm) {
 	}
 }
 
-// assessUsers follows the links that lead to what is down.
-func (m *assessment) assessUsers() {
-	for i := 0; i < len(m.down); i++ { // the list grows
+// assessUsers follows the links that lead to what is down, from a position in that list on.
+func (m *assessment) assessUsers(from int, perhaps bool) {
+	for i := from; i < len(m.down); i++ { // the list grows
 		provider := m.down[i]
 		for _, l := range links.To(m.snap, provider.Job) {
 			serves := l.From.IsWanted() && !l.From.Job.RunsToCompletion()
 			if !l.Needs() || !serves || !m.isCut(l.Link) {
 				continue
 			}
-			r := loss.Risk{Harm: loss.NoProvider, Down: true}
+			r := loss.Risk{Harm: loss.NoProvider, Down: true, Perhaps: perhaps}
 			if m.harm[provider.Key()] == loss.NoLeader { // readers leave these out where the cluster's own risk says it all
 				r.Harm = loss.NoLeader
 			}
 			app := apps.NameOf(l.From.Job)
 			isKnown := func(other loss.Risk) bool {
-				return other.Down && other.Namespace == l.User.Namespace && other.App == app
+				return other.Down && other.Namespace == l.User.Namespace && other.App == app && (perhaps || !other.Perhaps)
 			}
 			if !slices.ContainsFunc(m.risks, isKnown) {
-				m.add(l.User.Namespace, []string{app}, r, "is down until you act, because it needs "+l.Text(l.From.Job))
+				m.add(l.User.Namespace, []string{app}, r, isDown(r)+", because it needs "+l.Text(l.From.Job))
 			}
 			m.markDown(l.From, r.Harm)
 		}

@@ -27,6 +27,11 @@ type group struct {
 	hasVolumes, sticky bool
 	// attached is a CSI volume that cannot follow by itself. image says why another node could not start an instance.
 	attached, image string
+	// moving counts the instances that a loss leaves to be placed, and size is that of the last. If contested is set, others may
+	// take their room.
+	moving    int64
+	size      size
+	contested bool
 }
 
 func isLive(a *model.Allocation) bool { return !a.Terminal() && a.ClientStatus != model.ClientUnknown }
@@ -50,6 +55,7 @@ func (k *Keeper) trialOf(ctx context.Context, s Scenario) (t *trial, err error) 
 	if len(t.groups) == 0 || s.Before.Count(state.TableNodes) == 1 {
 		return t, nil
 	}
+	markContested(t.groups, s)
 	for _, id := range s.Lost {
 		for v := range s.Before.VolumesOn(id) {
 			if !v.Managed() || s.Before.PairOn(v) != nil {
@@ -94,6 +100,9 @@ func groupsOf(s Scenario) (groups []group) {
 				groups = append(groups, g)
 			}
 			g := &groups[position[key]]
+			if lost[id] && !a.Job.OnEveryNode() {
+				g.moving, g.size = g.moving+1, sizeOf(a)
+			}
 			g.sticky = g.sticky || lost[id] && spec.EphemeralDisk != nil && spec.EphemeralDisk.Sticky
 			for _, c := range a.Volumes {
 				g.hasVolumes = g.hasVolumes || !c.IsCSI() && c.ID != ""

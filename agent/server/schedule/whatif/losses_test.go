@@ -123,7 +123,7 @@ func (c *cluster) serving(apps []*app, borneMB map[string]int64) (ids []string) 
 }
 
 // score counts apps by what was foretold and what came.
-type score struct{ up, down, upAfterAll int }
+type score struct{ up, down, upAfterAll, doubtfulUp, doubtfulDown int }
 
 // lose compares the forecast for the loss of a node with that loss.
 func (c *cluster) lose(lost *model.Node, apps []*app, n *score) {
@@ -149,7 +149,13 @@ func (c *cluster) lose(lost *model.Node, apps []*app, n *score) {
 	time.Sleep(3 * time.Minute)
 	after := c.serving(apps, borneMB)
 	for _, id := range before {
-		switch isUp, isCalledDown := slices.Contains(after, id), slices.ContainsFunc(risks, func(r loss.Risk) bool { return r.App == id && r.Down }); {
+		said := seq.Select(risks, func(r loss.Risk) bool { return r.App == id && r.Down })
+		isUp, isCalledDown := slices.Contains(after, id), slices.ContainsFunc(said, func(r loss.Risk) bool { return !r.Perhaps })
+		switch isDoubtful := len(said) > 0 && !isCalledDown; {
+		case isDoubtful && isUp:
+			n.doubtfulUp++
+		case isDoubtful:
+			n.doubtfulDown++
 		case isUp && isCalledDown:
 			n.upAfterAll++
 		case isUp:
@@ -190,6 +196,7 @@ func loseEachNode(t *testing.T, seeds uint64) {
 		}
 	}
 	t.Logf("%d apps stayed up and %d went down as predicted, and %d stayed up against it", n.up, n.down, n.upAfterAll)
+	t.Logf("of those that might be down, %d were, and %d were not", n.doubtfulDown, n.doubtfulUp)
 	if n.up == 0 || n.down == 0 || 20*n.upAfterAll > n.down+n.upAfterAll {
 		t.Error("want some of each prediction, and at most one false alarm in twenty")
 	}
@@ -226,4 +233,22 @@ func TestUnsizedAppsSpreadByWhatTheyUse(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWhoGetsTooLittleRoomIsOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lost := machine(0)
+		c := withContainers(t, 1, []*model.Node{lost})
+		defer c.stop()
+		for id, usedMB := range map[string]int64{"small": 100, "one": 800, "two": 700} {
+			c.deploy(unsized(id, 1, usedMB))
+		}
+		other := machine(1)
+		other.NodeResources.Memory.MemoryMB, other.Drivers, other.Attributes = 1000, lost.Drivers, lost.Attributes
+		c.register(other)
+		risks := c.outlook().Machines[0].Risks
+		if len(risks) != 3 || slices.ContainsFunc(risks, func(r loss.Risk) bool { return !r.Perhaps }) {
+			t.Errorf("the risks are %+v", risks)
+		}
+	})
 }

@@ -165,7 +165,7 @@ func (x *explaining) noteName(from, to *end) {
 	switch {
 	case from.namespace != to.namespace:
 		x.note("from another namespace, call it %s.%s.svc", to.service, to.namespace)
-	case networks == nil || slices.ContainsFunc(reach.Networks(from.job), isShared):
+	case networks == nil || from.group.Use(to.service) != nil || slices.ContainsFunc(reach.Networks(from.job), isShared):
 	case isShared(reach.Shared):
 		x.note("a bare name resolves only within the networks of %s: call it %s.%s.svc", from.name, to.service, to.namespace)
 	default:
