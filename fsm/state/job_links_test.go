@@ -21,7 +21,7 @@ func TestLinksFindWhatAScanFinds(t *testing.T) {
 			x := store.Begin(index + 2)
 			job := &model.Job{
 				Namespace: namespace.Draw(t, "namespace"), ID: name.Draw(t, "id"), Meta: map[string]string{apps.MetaApp: name.Draw(t, "app")},
-				Settings: []*model.Setting{{Database: name.Draw(t, "database")}},
+				Settings: []*model.Setting{{Group: names[0], Database: name.Draw(t, "database")}},
 			}
 			for i := range rapid.IntRange(1, 2).Draw(t, "groups") {
 				volume := &model.VolumeRequest{Source: name.Draw(t, "volume")}

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/kinds"
+	"github.com/steppe-project/steppe/model/links"
 	"github.com/steppe-project/steppe/model/loss"
 	"github.com/steppe-project/steppe/model/verdict"
 )
@@ -105,8 +106,29 @@ func (c *change) checkWhole() error {
 			purged = append(purged, model.NamespacedID{Namespace: step.Namespace, ID: step.Name})
 		}
 	}
+	for _, id := range written {
+		if err := c.checkProviders(after, after.Job(id.Namespace, id.ID)); err != nil {
+			return err
+		}
+	}
 	isNew := func(id model.NamespacedID) bool { return c.base.Job(id.Namespace, id.ID) == nil }
 	return effects.CheckVolumes(c.base, after, seq.Select(written, isNew), purged)
+}
+
+// checkProviders refuses, as the command does, an app block's new link to something that its namespace neither has nor gets.
+func (c *change) checkProviders(after *state.Snapshot, job *model.Job) error {
+	for _, u := range apps.Units(job) {
+		had := c.base.Job(job.Namespace, job.ID).Group(u.Group.Name)
+		for _, use := range u.Group.Uses {
+			l := links.OfUse(job, u.Group, use)
+			isNew := had.Use(use.Name) == nil && u.Setting(apps.KindUses, use.Name) != nil
+			comes := l.Namespace != job.Namespace || c.apps[appKey(l.Namespace, use.Name)] != nil
+			if isNew && !comes && len(l.Providers(after)) == 0 {
+				return invalid("%s: uses %q: the namespace has no such service or database: add its block", appKey(job.Namespace, apps.NameOf(job)), use.Name)
+			}
+		}
+	}
+	return nil
 }
 
 // forecast says what follows from the change, as far as its author may know.

@@ -80,7 +80,7 @@ async function quota() {
   await press(page, 'Add to meta');
   await submit(page, 'Save', { Quota: 'formed', 'Name 1 of meta': 'team', 'Value 1 of meta': 'blue' });
   const { Quota, Meta, Capabilities } = await api('/v1/namespace/formed');
-  assert.deepEqual([Quota, Meta.team, Capabilities.Registries], ['formed', 'blue', []]);
+  assert.deepEqual([Quota, Meta.team, Capabilities.Registries], ['formed', 'blue', ['none']]);
   assert.equal((await api('/v1/quota/formed')).Limits[0].RegionLimit.MemoryMB, 2048);
 }
 

@@ -133,7 +133,10 @@ async function applyARemedy() {
 async function drainANode() {
   const [{ NodeName, NodeID }] = await running('picky');
   const page = await open('/whatif');
-  await press(page.getByRole('group', { name: NodeName }), 'Lose');
+  await press(page.getByRole('group', { name: 'n1' }), 'Lose');
+  await see(page, 'The cluster has no leader until you act');
+  await follow(page, 'Start over');
+  await press(page.getByRole('group', { name: NodeName }), 'Drain');
   await see(page.getByRole('group', { name: NodeName === 'n1' ? 'n2' : 'n1' }), '+ picky');
 
   await follow(page, 'Nodes');

@@ -24,7 +24,7 @@ func room(t *rapid.T, f *place.Fleet, job *model.Job, nodes []string) map[string
 		board := place.NewBoard(f.Fork(), place.Settings{})
 		check := board.Checker(place.NewAsk(job, job.TaskGroups[0]))
 		need := place.DemandOf(grant())
-		for check.CheckGrant(id, nil, &need) == "" {
+		for check.CheckGrant(id, nil, &need, false) == "" {
 			board.Book(id, "g", grant())
 			out[id]++
 			if out[id] > 1000 {
