@@ -83,7 +83,8 @@ func checkNotOffered(snap *state.Snapshot, namespace string) error {
 			o := seq.Find(slices.Values(g.Offers), func(o *model.Offer) bool { return slices.Contains(o.Namespaces, namespace) })
 			if o != nil && job.Namespace != namespace {
 				return model.Errorf(model.CodeConflict, "job %q in %s offers its service %s to namespace %q, and would to a new one of that name: "+
-					"first take it out of the offer block, or run steppe set -namespace %[2]s %[1]s -remove-offer %[4]s", job.ID, job.Namespace, o.Name, namespace)
+					"first take it out of the offer block, or run steppe set -namespace %[2]s %[1]s -remove-offer %[4]s",
+					job.ID, job.Namespace, o.Name, namespace)
 			}
 		}
 	}

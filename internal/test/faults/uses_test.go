@@ -110,7 +110,8 @@ func TestAChainStartsInOrderAfterAPowerCut(t *testing.T) {
 
 	t.Log("a Compose project finds the service of another that it uses")
 	for _, name := range []string{"one", "two"} {
-		const project = "name: %[1]s\nservices: {%[1]s: {image: %[2]q, init: true, entrypoint: [sleep, '9999'], expose: [80], tmpfs: [/var/lib/postgresql/data]}}"
+		const project = "name: %[1]s\nservices: {%[1]s: {image: %[2]q, init: true, " +
+			"entrypoint: [sleep, '9999'], expose: [80], tmpfs: [/var/lib/postgresql/data]}}"
 		file := filepath.Join(p.dir, name+".yaml")
 		p.must(os.WriteFile(file, fmt.Appendf(nil, project, name, image), 0o600))
 		p.cli("apply", file)

@@ -206,8 +206,12 @@ func (d *draft) changeOffer(ctx context.Context, u apps.Unit, c *apps.Change) er
 		}
 	}
 	for _, variable := range c.OfferVariables {
-		if _, has, err := d.offered(ctx, links.End{Job: u.Job, Group: u.Group}, variable); !has {
-			return cmp.Or(err, invalid("%s has no variable %.70q: see steppe env list %s", u.Name(), variable, u.Job.ID))
+		_, has, err := d.offered(ctx, links.End{Job: u.Job, Group: u.Group}, variable)
+		if err != nil {
+			return err
+		}
+		if !has {
+			return invalid("%s has no variable %.70q: see steppe env list %s", u.Name(), variable, u.Job.ID)
 		}
 	}
 	changed := func(had, added []string) []string {
