@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/model/loss"
 )
 
 // maxFates and maxGroups bound what is listed without -verbose.
@@ -188,6 +189,8 @@ func change(b, a insight.Fill) string {
 // time prints how long the change would take, and what that time consists of.
 func (p *printer) time(a *insight.Answer) {
 	switch {
+	case slices.ContainsFunc(a.Risks, func(r insight.Risk) bool { return r.Harm == string(loss.NoLeader) }):
+		return // nothing happens
 	case a.Unended == "":
 		p.o.Title(fmt.Sprintf("It takes about %s", base.Age(a.Lasts.Round(time.Second))))
 	case a.Lasts == 0:

@@ -82,7 +82,7 @@ func TestLoadedImageOutlivesAllMachines(t *testing.T) {
 	}
 	const port = "18431" // the kernel could give one of its ephemeral ports to another test while the app is down
 	serveShop(old, other, "localhost/shop:1", port)
-	old.says(old.server, true, "steppe image load", append([]string{"whatif"}, holders...)...)
+	old.says(old.server, false, "steppe image load", append([]string{"whatif"}, holders...)...)
 	restoreShop(t, old, next, other, port)
 }
 
