@@ -87,8 +87,10 @@ func (s *stage) versioned(ctx context.Context, key kinds.Key) (spec any, version
 func (c *change) checkEdit(ctx context.Context) error {
 	edit, r := c.Edit, c.request
 	isAlone := len(r.Jobs)+len(r.Converted)+len(r.Sources)+len(c.Converted) == 0 && c.Set == kinds.Key{}
-	sendsIt := len(r.Objects) == 1 && r.Objects[0].Key == edit.Key
-	if !isAlone || edit.Remove && len(r.Objects) > 0 || !edit.Remove && !sendsIt {
+	savesIt := !edit.Remove && len(r.Objects) == 1 && r.Objects[0].Key == edit.Key
+	removesIt := edit.Remove && len(r.Objects) == 0
+	isWellFormed := isAlone && (savesIt || removesIt)
+	if !isWellFormed {
 		return invalid("an edit has its own object and nothing else, or no object if it removes that")
 	}
 	switch _, now, err := c.versioned(ctx, edit.Key); {

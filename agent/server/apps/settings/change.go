@@ -46,7 +46,9 @@ func setsOne(c *apps.Change) bool {
 	setsDomains := len(c.AddDomains)+len(c.RemoveDomains) > 0 || c.DomainRules != nil
 	setsProcess := c.Start+c.Health != "" || c.Port != 0
 	scales := resizes(c) || c.Count != nil
-	return setsDomains || setsProcess || scales || changesOffer(c) || slices.ContainsFunc(c.Unset, func(kind string) bool { return !isShared(kind) })
+	unsetsOwn := slices.ContainsFunc(c.Unset, func(kind string) bool { return !isShared(kind) })
+	changesReach := setsDomains || changesOffer(c)
+	return changesReach || setsProcess || scales || unsetsOwn
 }
 
 // setsMore reports whether a change has other settings than variables.

@@ -239,7 +239,9 @@ func (h *Handlers) changeDatabaseLink(ctx context.Context, r *msg.AppChangeReque
 	rest := r.Change
 	rest.AddUses, rest.RemoveUses = nil, nil
 	hasMore := len(r.Change.AddUses)+len(r.Change.RemoveUses) > 1 || variables(&rest) > 0 || setsMore(&rest)
-	if hasMore || rest.DryRun || rest.Previews || rest.AddCron != nil || rest.RemoveCron != "" {
+	changesCron := rest.AddCron != nil || rest.RemoveCron != ""
+	hasOptions := rest.DryRun || rest.Previews
+	if hasMore || changesCron || hasOptions {
 		return nil, invalid("%s is a database, which is attached or detached by itself: give no other option with it", database)
 	}
 	attachment := apps.Attachment{For: path.Join(r.Name, rest.Service), Detach: detach, Force: rest.Force}

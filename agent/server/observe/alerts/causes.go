@@ -53,7 +53,10 @@ func (p *pass) mentionUsers(job *model.Job, rep *report) {
 	}
 	var names []string
 	for _, l := range links.To(p.snap, job) {
-		if l.Needs() && l.From.IsWanted() && l.User.Namespace == job.Namespace && l.User.Job != job.ID && l.From.Job.Principal() == "" {
+		isNeighbour := l.User.Namespace == job.Namespace && l.User.Job != job.ID
+		actsForItself := l.From.Job.Principal() == ""
+		suffers := l.Needs() && l.From.IsWanted()
+		if suffers && isNeighbour && actsForItself {
 			seq.AddOnce(&names, l.User.Job)
 		}
 	}

@@ -60,7 +60,9 @@ func (f *folder) add(e *timeline.Event) {
 	}
 	f.noteCause(e)
 	l := f.open[job][key]
-	repeat := l != nil && !l.dropped && e.Time-l.last <= foldWithin && (e.AllocID == "" || l.causes == f.causes[appOf(e)])
+	isRecent := l != nil && !l.dropped && e.Time-l.last <= foldWithin
+	hasNewCause := isRecent && e.AllocID != "" && l.causes != f.causes[appOf(e)]
+	repeat := isRecent && !hasNewCause
 	if repeat && !l.full {
 		l.take(e)
 		return
